@@ -9,6 +9,27 @@
 
 include!("wire/holdfast.admin.v1.topics.rs");
 
+impl StatusFinding {
+    #[doc(hidden)]
+    pub fn is_problem(&self) -> bool {
+        self.severity != "note"
+    }
+}
+
+impl Assessment {
+    /// The findings that belong in `ClusterStatus::problems`.
+    #[doc(hidden)]
+    pub fn problems(&self) -> Vec<crate::port::Problem> {
+        let problems = self.findings.iter().filter(|finding| finding.is_problem());
+        problems
+            .map(|finding| crate::port::Problem {
+                node: finding.node.clone(),
+                what: finding.what.clone(),
+            })
+            .collect()
+    }
+}
+
 impl RequestTotal {
     #[doc(hidden)]
     pub fn named(kind: &str, name: &str) -> Self {

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use api_admin::port::{ClusterStatus, Error, Problem};
+use api_admin::port::{ClusterStatus, Error};
+use node_common::findings::Finding;
 use raft::MetadataHandle;
 
 use crate::service::AdminService;
@@ -14,7 +15,7 @@ use crate::watchers::Watchers;
 pub struct Administrator {
     service: Arc<OnceLock<AdminService>>,
     /// The problems to report until the node has started.
-    pub(crate) startup_problems: Arc<parking_lot::Mutex<Vec<Problem>>>,
+    pub(crate) startup_problems: Arc<parking_lot::Mutex<Vec<Finding>>>,
     /// The status of a node that does not start because its metadata is older than the backends.
     pub(crate) halted: Arc<parking_lot::Mutex<Option<ClusterStatus>>>,
     /// Queues this node's changes of entities, which would all conflict with each other.
@@ -42,13 +43,9 @@ impl Administrator {
         let _ = self.service.set(service);
     }
 
-    /// Sets the nodes and problems that requests are refused with until the node has started.
-    pub fn set_startup_problems(&self, problems: impl IntoIterator<Item = (String, String)>) {
-        let problems = problems.into_iter().map(|(node, what)| Problem {
-            node: Some(node),
-            what,
-        });
-        *self.startup_problems.lock() = problems.collect();
+    /// Sets the problems that requests are refused with until the node has started.
+    pub fn set_startup_problems(&self, problems: impl IntoIterator<Item = Finding>) {
+        *self.startup_problems.lock() = problems.into_iter().collect();
     }
 
     /// Sets or clears the status to report in place of the started node's.
@@ -72,7 +69,7 @@ impl Administrator {
             if problems.is_empty() {
                 why += ": it waits for a majority of the nodes, a provider or Vault; its log says which";
             }
-            for Problem { node, what } in problems.iter() {
+            for Finding { node, what, .. } in problems.iter() {
                 why += &format!("\n{}: {what}", node.as_deref().unwrap_or_default());
             }
             Error::Unavailable(why)

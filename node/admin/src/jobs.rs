@@ -1,8 +1,9 @@
 //! `jobs`: combines the pause flags in the replicated state with the leader's job reports.
 
 use api_admin::port as admin;
-use api_admin::port::{Admin, ControlJob, Error, Hold, JobAction, Problem};
+use api_admin::port::{Admin, ControlJob, Error, Hold, JobAction};
 use node_common::audit;
+use node_common::findings::{Code, Finding};
 use node_storage::jobs::{AfterRecovery, HELD_AFTER_RECOVERY, JobId};
 use node_storage::node_report::JobReport;
 use raft_machine::{ReadTables, queries};
@@ -151,13 +152,13 @@ impl AdminService {
 }
 
 /// A forgotten pause fills backends or leaves blobs under-replicated, so `status` reports every paused job.
-pub(crate) fn problems(tables: &impl ReadTables) -> Result<Vec<Problem>, Error> {
+pub(crate) fn problems(tables: &impl ReadTables) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
     for name in JobId::ALL.map(JobId::name) {
         let record = queries::job(tables, name).map_err(fault)?;
-        found.extend(record.paused.then(|| Problem {
-            node: None,
-            what: format!("job {name} is paused: {}", record.pause_reason),
+        found.extend(record.paused.then(|| {
+            let what = format!("job {name} is paused: {}", record.pause_reason);
+            Finding::new(Code::JobPaused, what).about(name)
         }));
     }
     Ok(found)

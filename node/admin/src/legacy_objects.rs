@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use api_admin::port::Problem;
 use node_backend::{KeyPrefix, ListRequest, Listing};
+use node_common::findings::{Code, Finding};
 use tokio::time::{Instant, timeout};
 
 use crate::census::Caller;
@@ -14,7 +14,7 @@ const REUSE: Duration = Duration::from_secs(10 * 60);
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl AdminService {
-    pub(crate) async fn legacy_object_problems(&self, caller: Caller) -> Vec<Problem> {
+    pub(crate) async fn legacy_object_problems(&self, caller: Caller) -> Vec<Finding> {
         let Some(cache) = &self.legacy_objects else {
             return Vec::new();
         };
@@ -62,14 +62,14 @@ impl AdminService {
                     is_complete = false;
                     break;
                 };
-                found.extend(page.entries.first().map(|_| Problem {
-                    node: None,
-                    what: format!(
+                found.extend(page.entries.first().map(|_| {
+                    let what = format!(
                         "backend {} holds objects under {}/ that Holdfast does not know. It uses no database: objects \
                          that s3-orchestrator stored must be adopted with `holdfast admin transfers import` or `migrate`",
                         attached.backend.name(),
                         bucket.name
-                    ),
+                    );
+                    Finding::new(Code::UnknownObjects, what).about(attached.backend.name().as_str())
                 }));
             }
         }

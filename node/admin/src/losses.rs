@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use api_admin::port::{Error, ListLosses, Loss, LossPage, Problem};
+use api_admin::port::{Error, ListLosses, Loss, LossPage};
 use api_admin::proto::VersionLocks;
+use node_common::findings::{Code, Finding};
 use node_storage::jobs::is_lost_original;
 use raft_machine::queries::{self, Lookup, LostContent};
 use raft_machine::{Fault, ReadTables, history, public_ids};
@@ -73,41 +74,41 @@ pub(crate) fn locks(tables: &impl ReadTables, request: VersionLocks) -> Result<V
 }
 
 /// Problems reported by `status` while data is lost or under-replicated.
-pub(crate) fn problems(tables: &impl ReadTables) -> Result<Vec<Problem>, Error> {
+pub(crate) fn problems(tables: &impl ReadTables) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
     for &kind in WorkKind::ALL {
-        let what = match kind {
-            WorkKind::Missing => {
-                "objects are under-replicated: `holdfast admin jobs` shows what repair is waiting for"
-            }
-            WorkKind::Suspect => {
+        let (code, what) = match kind {
+            WorkKind::Missing => (
+                Code::RepairPending,
+                "objects are under-replicated: `holdfast admin jobs` shows what repair is waiting for",
+            ),
+            WorkKind::Suspect => (
+                Code::ReplicasDamaged,
                 "replicas are missing or damaged: `holdfast admin backends lost` lists objects with no healthy \
-                 replica"
-            }
-            WorkKind::Lost => {
-                "objects were lost with a backend or in a restore: `holdfast admin backends lost` lists them"
-            }
+                 replica",
+            ),
+            WorkKind::Lost => (
+                Code::ObjectsLost,
+                "objects were lost with a backend or in a restore: `holdfast admin backends lost` lists them",
+            ),
         };
         let applies = has_work(tables, kind)?
             || (kind == WorkKind::Lost && !removed_with_originals(tables)?.is_empty());
-        found.extend(applies.then(|| Problem {
-            node: None,
-            what: what.to_owned(),
-        }));
+        found.extend(applies.then(|| Finding::new(code, what)));
     }
     Ok(found)
 }
 
 /// Reports that too few backends remain to meet the replication factor. No work row records this condition.
-pub(crate) fn too_few_backends(backends: &[(BackendId, BackendRecord)], factor: u32) -> Option<Problem> {
+pub(crate) fn too_few_backends(backends: &[(BackendId, BackendRecord)], factor: u32) -> Option<Finding> {
     let stays = |row: &BackendRecord| matches!(row.state, BackendState::Attaching | BackendState::Active);
     let staying = backends.iter().filter(|(_, row)| stays(row)).count();
-    (staying < backends.len() && staying < factor as usize).then(|| Problem {
-        node: None,
-        what: format!(
+    (staying < backends.len() && staying < factor as usize).then(|| {
+        let what = format!(
             "objects are under-replicated: replication.factor is {factor}, but only {staying} of the backends \
              remain; add one, or lower the factor"
-        ),
+        );
+        Finding::new(Code::TooFewBackends, what)
     })
 }
 

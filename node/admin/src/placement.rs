@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api_admin::port::{Error, Problem, StatObject};
+use api_admin::port::{Error, StatObject};
 use api_admin::proto::placement_server::Placement;
 use api_admin::proto::{
     CordonRequest, CordonResponse, GetRebalanceRequest, Rebalance, RebalanceFlow, ReplicaVerification,
@@ -10,6 +10,7 @@ use api_admin::proto::{
 };
 use node_backend::listing::MAX_DELETE_BATCH;
 use node_common::audit;
+use node_common::findings::{Code, Finding};
 use node_config::RoutingStrategy;
 use node_storage::jobs::{JobId, Progress, RebalancePlan};
 use node_storage::replicas::{Backends, Depth, Verification};
@@ -188,13 +189,13 @@ fn missing_files(row: &BlobRecord) -> Vec<String> {
 }
 
 /// A forgotten cordon leaves capacity unused, so `status` reports it.
-pub(crate) fn problems(backends: &[(BackendId, BackendRecord)]) -> impl Iterator<Item = Problem> {
+pub(crate) fn problems(backends: &[(BackendId, BackendRecord)]) -> impl Iterator<Item = Finding> {
     let cordoned = backends
         .iter()
         .filter(|(_, row)| row.cordoned && row.state == BackendState::Active);
-    cordoned.map(|(_, BackendRecord { name, .. })| Problem {
-        node: None,
-        what: format!("backend {name} is cordoned and takes no new replicas; `holdfast admin backends uncordon {name}` ends that"),
+    cordoned.map(|(_, BackendRecord { name, .. })| {
+        let what = format!("backend {name} is cordoned and takes no new replicas; `holdfast admin backends uncordon {name}` ends that");
+        Finding::new(Code::BackendCordoned, what).about(name.as_str())
     })
 }
 

@@ -1,7 +1,8 @@
 //! `rebuild`: shows the report of `holdfast rebuild`, and accepts or deletes it.
 
-use api_admin::port::{Admin, Error, Finding, FindingCount, ListFindings, Problem, Rebuild};
+use api_admin::port::{Admin, Error, Finding, FindingCount, ListFindings, Rebuild};
 use node_common::audit;
+use node_common::findings::{self, Code};
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{AcceptRebuild, ForgetRebuild};
 use raft_types::current::{Command, Outcome};
@@ -99,12 +100,9 @@ impl AdminService {
 }
 
 /// Reports a read-only, unaccepted rebuild as a problem.
-pub(crate) fn problem(tables: &impl ReadTables) -> Result<Option<Problem>, Error> {
+pub(crate) fn problem(tables: &impl ReadTables) -> Result<Option<findings::Finding>, Error> {
     let is_pending = queries::rebuild_pending(tables).map_err(fault)?;
-    Ok(is_pending.then(|| Problem {
-        node: None,
-        what: PENDING.to_owned(),
-    }))
+    Ok(is_pending.then(|| findings::Finding::new(Code::RebuildPending, PENDING)))
 }
 
 fn last_rebuild(tables: &impl ReadTables) -> Result<Rebuild, Error> {

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::port::{Error, Problem};
+use api_admin::port::Error;
 use node_cluster::backup::Backup;
 use node_cluster::settings::agreement::Agreement;
+use node_common::findings::Finding;
 use node_server::lifecycle::chain;
 use node_storage::jobs::LocalNodeStatus;
 use node_storage::keys::BucketKeys;
@@ -32,7 +33,7 @@ pub(crate) const RECENT: Duration = Duration::from_secs(3);
 const FIRST_REPORT_WAIT: Duration = Duration::from_millis(if cfg!(test) { 100 } else { 3000 });
 
 /// The cached result of the check for s3-orchestrator objects, and its expiry. A complete, empty result never expires.
-pub type LegacyObjects = Mutex<Option<(Vec<Problem>, Option<Instant>)>>;
+pub type LegacyObjects = Mutex<Option<(Vec<Finding>, Option<Instant>)>>;
 
 /// The result of comparing the catalogs of a site pair.
 #[derive(Clone, Debug, PartialEq, Eq)]

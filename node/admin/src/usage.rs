@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use api_admin::port::{Error, Problem};
+use api_admin::port::Error;
 use api_admin::proto::usage_server::Usage;
 use api_admin::proto::{
     Activity, ActivityInterval, BackendUsage, BudgetForecast, BudgetUsage, ClientUsage, GetActivityRequest,
@@ -10,6 +10,7 @@ use api_admin::proto::{
     Traffic, UsagePoint,
 };
 use node_common::allowance::{Allowance, Consumption};
+use node_common::findings::{Code, Finding};
 use node_config::{Billing, Budget, BudgetSettings};
 use node_storage::node_report::{ACTIVITY_INTERVAL_MS, ACTIVITY_INTERVALS};
 use node_storage::replicas::StoragePolicy;
@@ -112,16 +113,16 @@ pub(crate) fn problems(
     tables: &impl ReadTables,
     policy: &StoragePolicy,
     now: u64,
-) -> Result<Vec<Problem>, Error> {
+) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
     for backend in backends(tables, policy, None, now)? {
         let days = backend.end_ms.saturating_sub(now).div_ceil(24 * 3_600_000);
-        found.extend(backend.budgets.iter().filter(|budget| budget.spent).map(|budget| Problem {
-            node: None,
-            what: format!(
+        found.extend(backend.budgets.iter().filter(|budget| budget.spent).map(|budget| {
+            let what = format!(
                 "backend {} has spent its monthly {} budget, which resets within {days} d; see `holdfast admin backends usage`",
                 backend.name, budget.name
-            ),
+            );
+            Finding::new(Code::BudgetSpent, what).about(&backend.name)
         }));
     }
     Ok(found)

@@ -73,6 +73,8 @@ pub const BACKUP_WRITTEN: &str = "s3o_backup_last_write_timestamp_seconds";
 pub const READY: &str = "s3o_ready";
 pub const QUORUM: &str = "holdfast_raft_quorum";
 pub const STATUS_PROBLEMS: &str = "holdfast_status_problems";
+#[doc(hidden)]
+pub const STATUS_FINDINGS: &str = "holdfast_status_findings";
 pub const SURVIVABLE_FAILURES: &str = "holdfast_survivable_failures";
 pub const DISK_USABLE: &str = "holdfast_disk_usable_bytes";
 pub const DATA_DIR_FREE: &str = "s3o_data_dir_free_bytes";
@@ -345,6 +347,11 @@ pub const CATALOGUE: &[Metric] = &[
         STATUS_PROBLEMS,
         &[],
         "Problems that `holdfast admin status` lists when it asks this node.",
+    ),
+    gauge(
+        STATUS_FINDINGS,
+        &["code", "severity"],
+        "Problems and notes that `holdfast admin status` lists when it asks this node. A series appears with its first finding, and returns to 0.",
     ),
     gauge(
         SURVIVABLE_FAILURES,

@@ -9,6 +9,7 @@ use node_admin::Administrator;
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::existing_cluster::ExistingClusterCheck;
 use node_cluster::joining;
+use node_common::findings::Finding;
 use node_config::{Config, MetadataConfig, NodeConfig, protection};
 use node_server::lifecycle::{AssembleError, Failure};
 use node_storage::metadata::Metadata;
@@ -117,7 +118,9 @@ pub(super) async fn enter_cluster(
     let publish_problems = async {
         loop {
             let findings = node.handle().findings().into_iter();
-            administrator.set_startup_problems(findings.map(|found| (found.node, found.what)));
+            administrator.set_startup_problems(
+                findings.map(|found| Finding::new(found.code, found.what).on_node(&found.node)),
+            );
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
     };

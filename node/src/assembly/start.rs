@@ -15,6 +15,7 @@ use node_cluster::replacement::{Follower, Held, marks};
 use node_cluster::settings::adopted::{Adopted, KeepAdopted};
 use node_cluster::settings::agreement::Agreed;
 use node_cluster::settings::{buckets, history};
+use node_common::findings::{Code, Finding};
 use node_config::{ClusterSettings, Config, ListenHost, NodeConfig};
 use node_console::Console;
 use node_server::http::bind;
@@ -89,7 +90,8 @@ impl NodeAssembly {
             None => (None, None),
         };
         let mut out_of_service = |problem: &str| {
-            administrator.set_startup_problems([(local.name.to_string(), problem.to_owned())]);
+            let finding = Finding::new(Code::OutOfService, problem).on_node(local.name.as_str());
+            administrator.set_startup_problems([finding]);
             admins.listen_locally(&local.data_dir);
         };
         let store = Box::pin(open_store(&config, fatal, peering.as_mut(), &mut out_of_service)).await?;

@@ -1,5 +1,6 @@
 //! Measures a file system without blocking the caller.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,6 +12,8 @@ use parking_lot::Mutex;
 pub(crate) struct DiskGauge {
     pub(crate) path: PathBuf,
     latest: Mutex<Option<Space>>,
+    /// Identifies the file system of the latest measurement.
+    pub(crate) file_system: Mutex<Option<String>>,
     /// Set while a measurement runs, so that a hung disk blocks at most one thread.
     is_measuring: AtomicBool,
 }
@@ -20,6 +23,7 @@ impl DiskGauge {
         Arc::new(Self {
             path: path.to_owned(),
             latest: Mutex::default(),
+            file_system: Mutex::default(),
             is_measuring: false.into(),
         })
     }
@@ -27,7 +31,12 @@ impl DiskGauge {
     /// Blocks on the disk.
     pub(crate) fn measure(&self, reserve: &Reserve) {
         let space = reserve.measure(&self.path).ok();
-        *self.latest.lock() = space;
+        let earlier = std::mem::replace(&mut *self.latest.lock(), space);
+        // Another size may mean another mount.
+        if earlier.map(|space| space.total) != space.map(|space| space.total) {
+            let id = file_system_id(&self.path);
+            *self.file_system.lock() = id;
+        }
     }
 
     /// Returns the latest measurement and starts the next one. Must be called within a tokio runtime.
@@ -42,4 +51,11 @@ impl DiskGauge {
         }
         *self.latest.lock()
     }
+}
+
+/// A device number is unique within one boot of a kernel. The file system's own id is not: cloned machines share it.
+fn file_system_id(path: &Path) -> Option<String> {
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let device = std::fs::metadata(path).ok()?.dev();
+    Some(format!("{}/{device}", boot.trim()))
 }

@@ -99,6 +99,9 @@ pub struct About {
     /// Apart from `problems`, all of which make `admin status` fail on releases up to 0.5.0.
     #[prost(message, repeated, tag = "31")]
     pub notes: Vec<Note>,
+    /// Equal for the `disks` that share a file system, also between the nodes of one machine.
+    #[prost(btree_map = "string, string", tag = "32")]
+    pub file_systems: BTreeMap<String, String>,
     /// What its jobs have done since it leads; nothing of a follower.
     #[prost(message, repeated, tag = "110")]
     pub jobs: Vec<JobReport>,

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use api_admin::port::{Error, Problem};
+use api_admin::port::Error;
 use api_admin::proto::{
     ReplicatedBucket, ReplicationComparison, ReplicationDetail, ReplicationGaps, UnreplicatedVersion,
 };
 use futures_util::FutureExt;
+use node_common::findings::{Code, Finding};
 use node_common::human::{counted, moment, printable, span};
 use node_storage::jobs::JobId;
 use node_storage::objects::{Gateway, differing};
@@ -90,18 +91,18 @@ fn all(gateway: &Gateway, view: &View) -> Result<Vec<ReplicatedBucket>, Error> {
 }
 
 /// For `admin status`. The job itself reports failed versions and blocked buckets, such as two primaries.
-pub(crate) fn problems(gateway: &Gateway, view: &View) -> Result<Option<Problem>, Error> {
+pub(crate) fn problems(gateway: &Gateway, view: &View) -> Result<Option<Finding>, Error> {
     let mut buckets = all(gateway, view)?;
     buckets.retain(|bucket| !bucket.problems.is_empty());
     let names = Vec::from_iter(buckets.iter().take(10).map(|one| one.bucket.as_str())).join(", ");
-    Ok(buckets.first().map(|first| Problem {
-        node: None,
-        what: format!(
+    Ok(buckets.first().map(|first| {
+        let what = format!(
             "replication is behind in {}: {names} ({}: {}); see `holdfast admin buckets replication status`",
             counted(buckets.len() as u64, "bucket"),
             first.bucket,
             first.problems.join("; ")
-        ),
+        );
+        Finding::new(Code::ReplicationBehind, what)
     }))
 }
 

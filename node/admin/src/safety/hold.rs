@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use api_admin::port::{Admin, Error, Problem};
+use api_admin::port::{Admin, Error};
 use node_common::audit;
+use node_common::findings::{Code, Finding};
 use node_storage::jobs::{AfterRecovery, HELD_AFTER_RECOVERY, JobId};
 use raft_machine::{ReadTables, RecoveryHold, queries};
 use raft_types::commands::TransferChange;
@@ -24,11 +25,11 @@ impl AdminService {
         Ok(jobs)
     }
 
-    pub(crate) fn hold_problem(&self, tables: &impl ReadTables) -> Result<Option<Problem>, Error> {
+    pub(crate) fn hold_problem(&self, tables: &impl ReadTables) -> Result<Option<Finding>, Error> {
         let jobs = Vec::from_iter(self.held_jobs(tables)?.into_keys()).join(", ");
-        Ok((!jobs.is_empty()).then(|| Problem {
-            node: None,
-            what: format!("jobs are held since a recovery ({jobs}); review and resume them with `holdfast admin jobs held`"),
+        Ok((!jobs.is_empty()).then(|| {
+            let what = format!("jobs are held since a recovery ({jobs}); review and resume them with `holdfast admin jobs held`");
+            Finding::new(Code::JobsHeld, what)
         }))
     }
 

@@ -6,14 +6,16 @@ mod monitor;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api_admin::port::{ClusterStatus, Difference, Error, NodeReport, NodeStatus, Problem, Role, Vote};
-use api_admin::proto::Health;
+use api_admin::port::{ClusterStatus, Difference, Error, NodeReport, NodeStatus, Role, Vote};
+use api_admin::proto::{Assessment, Health, StatusFinding};
 use health::Findings;
-use node_common::human::span;
+use node_cluster::backup::position::Position;
+use node_common::findings::{Code, Finding};
+use node_common::human::{bytes, counted, span};
 use node_storage::jobs::JobId;
 use node_storage::node_report::{About, Drift};
 use node_storage::replicas::markers::ConflictState;
-use raft::{Clock, Leadership, Member, MemberRole, Overview, SystemClock, TOLERANCE};
+use raft::{Clock, Leadership, Member, MemberRole, Overview, SystemClock, TOLERANCE, View};
 use raft_machine::queries;
 use raft_types::records::{BackendRecord, BackendState, Identity, NodeRecord, VoteWish};
 use raft_types::{BackendId, NodeId};
@@ -34,21 +36,28 @@ impl AdminService {
         Box::pin(self.assess_for(Caller::Operator)).await
     }
 
-    /// The one list of problems, for the CLI, the console and the metrics.
+    /// The one list of problems, for the CLI, the console and the metrics. It fails only if the nodes or the backends
+    /// cannot be listed, because the checks build on those.
     pub(crate) async fn assess_for(&self, caller: Caller) -> Result<(ClusterStatus, Health), Error> {
         let (overview, legacy_objects, census) = tokio::join!(
             self.settled_overview(),
             Box::pin(self.legacy_object_problems(caller)),
             self.census.get(&self.metadata, caller)
         );
-        let changed_since_kit = self.changed_since_kit().await?;
+        let changed_since_kit = self.changed_since_kit().await;
         let leadership = self.metadata.leadership();
         let view = self.metadata.local();
         let own = self
             .local_status
             .describe(self.metadata.applied_index(), self.keys.locked());
         let nodes = queries::nodes(&view).map_err(fault)?;
-        let identity = queries::identity(&view).map_err(fault)?;
+        let mut unchecked = Vec::new();
+        let identity = checked(
+            "feature level",
+            queries::identity(&view).map_err(fault),
+            &mut unchecked,
+        );
+        let incidents = queries::counters(&view).map(|counters| counters.incidents);
         let reports = overview.as_ref().map_or(&[][..], |overview| &overview.reports);
         let ids = nodes.iter().map(|(id, _)| *id);
         let facts = Facts {
@@ -61,70 +70,79 @@ impl AdminService {
             overview,
             nodes,
             backends: queries::backends(&view).map_err(fault)?,
-            incidents: queries::counters(&view).map_err(fault)?.incidents,
+            incidents: checked("incidents", incidents.map_err(fault), &mut unchecked),
             now_ms: SystemClock.now().0,
         };
         let mut status = facts.status();
-        Box::pin(self.add_causes(&facts, &mut status)).await;
-        let manual = queries::backups(&view)
-            .map_err(fault)?
-            .completed
-            .map(|mark| mark.at.0);
-        let automatic = Some(
-            node_cluster::backup::position::Position::read(&view)
-                .map_err(fault)?
-                .newest_ms(),
-        )
-        .filter(|written| *written > 0);
-        status.backup_age_ms = manual
-            .max(automatic)
-            .map(|written| facts.now_ms.saturating_sub(written));
-        status.problems.extend(crate::losses::problems(&view)?);
-        let factor = self.backends.policy().replication.factor;
-        status
-            .problems
-            .extend(crate::losses::too_few_backends(&facts.backends, factor));
-        status.problems.extend(crate::jobs::problems(&view)?);
-        if let Some(what) = ConflictState::read(&view).map_err(fault)?.problem() {
-            // First, because the failures of backups and jobs follow from it.
-            status.problems.insert(0, Problem { node: None, what });
+        let mut found = Box::pin(self.causes(&facts)).await;
+        found.extend(unchecked);
+        found.extend(facts.findings(&status.nodes));
+        found.extend(self.stored_problems(&view, &facts));
+        found.extend(legacy_objects);
+        let last_backup = checked("last backup", last_backup_ms(&view), &mut found);
+        status.backup_age_ms = last_backup.map(|written| facts.now_ms.saturating_sub(written));
+
+        let census = census.map_err(fault);
+        let census = census.as_ref().map(Option::as_deref).map_err(Error::clone);
+        let mut findings = Findings::of(self, &view, &facts, census, changed_since_kit);
+        found.append(&mut findings.list);
+        found.sort_by_key(|finding| (finding.code.severity(), finding.code));
+
+        let mut assessment = assessment(found);
+        assessment.leader.clone_from(&status.leader);
+        if let Some((size, factor)) = findings.fits {
+            let replicas = counted(factor.into(), "replica");
+            assessment.fits_bytes = Some(size);
+            assessment
+                .summary
+                .push(format!("about {} more fits, with {replicas}", bytes(size)));
         }
-        status.problems.extend(self.hold_problem(&view)?);
-        status.problems.extend(crate::rebuild::problem(&view)?);
-        let budgets = crate::usage::problems(&view, &self.backends.policy(), self.metadata.agreed_now().0)?;
-        status.problems.extend(budgets);
-        status
-            .problems
-            .extend(crate::placement::problems(&facts.backends));
-        let replication = crate::replication::problems(&self.gateway, &view)?;
-        status.problems.extend(replication);
-        status.problems.extend(legacy_objects);
-        // The nodes report the inventory's other problems themselves.
-        let exposed = self
-            .exposed_secrets()?
-            .into_iter()
-            .filter_map(|entry| entry.problem);
-        status
-            .problems
-            .extend(exposed.map(|what| Problem { node: None, what }));
-        let findings = Findings::of(
-            self,
-            &view,
-            &facts,
-            census.map_err(fault)?.as_deref(),
-            changed_since_kit,
-        )?;
-        status.problems.extend(
-            findings
-                .problems
-                .into_iter()
-                .map(|what| Problem { node: None, what }),
-        );
+        assessment
+            .summary
+            .push(findings.protection().summary(status.backup_age_ms));
+        status.problems = assessment.problems();
+        findings.health.assessment = Some(assessment);
         Ok((status, findings.health))
     }
 
-    /// Lists the nodes' self-reported problems and link problems before their symptoms.
-    async fn add_causes(&self, facts: &Facts<'_>, status: &mut ClusterStatus) {
+    /// The problems that the metadata shows without any node's report.
+    fn stored_problems(&self, view: &View, facts: &Facts<'_>) -> Vec<Finding> {
+        let policy = self.backends.policy();
+        let now = self.metadata.agreed_now();
+        let checks = [
+            ("backend markers", conflict(view).map(Vec::from_iter)),
+            ("losses", crate::losses::problems(view)),
+            ("paused jobs", crate::jobs::problems(view)),
+            ("held jobs", self.hold_problem(view).map(Vec::from_iter)),
+            ("rebuild", crate::rebuild::problem(view).map(Vec::from_iter)),
+            ("budgets", crate::usage::problems(view, &policy, now.0)),
+            (
+                "replication",
+                crate::replication::problems(&self.gateway, view).map(Vec::from_iter),
+            ),
+            ("secrets", self.exposure_problems()),
+        ];
+        let mut found = Vec::from_iter(crate::placement::problems(&facts.backends));
+        found.extend(crate::losses::too_few_backends(
+            &facts.backends,
+            policy.replication.factor,
+        ));
+        for (name, outcome) in checks {
+            found.extend(outcome.unwrap_or_else(|error| vec![failed_check(name, &error)]));
+        }
+        found
+    }
+
+    /// The nodes report the inventory's other problems themselves.
+    fn exposure_problems(&self) -> Result<Vec<Finding>, Error> {
+        let entries = self.exposed_secrets()?.into_iter();
+        let problems = entries
+            .filter_map(|entry| Some(Finding::new(Code::SecretExposed, entry.problem?).about(&entry.name)));
+        Ok(problems.collect())
+    }
+
+    /// The problems of consensus and links, and those of the nodes that send no reports.
+    async fn causes(&self, facts: &Facts<'_>) -> Vec<Finding> {
         let is_silent = |id: &NodeId| {
             *id != facts.own.0 && !facts.received.get(id).is_some_and(|report| is_recent(report.age))
         };
@@ -138,8 +156,54 @@ impl AdminService {
             .map(|(_, node)| self.problems_on(&node.name))
             .collect();
         causes.extend(futures_util::future::join_all(asking).await.into_iter().flatten());
-        status.problems.splice(..0, causes);
+        causes
     }
+}
+
+fn failed_check(name: &str, error: &dyn std::error::Error) -> Finding {
+    let what = format!(
+        "the check of the {name} failed, so its result is unknown: {}; ask another node too",
+        node_common::chain(error)
+    );
+    Finding::new(Code::CheckFailed, what).about(name)
+}
+
+/// The result of a check. A failure is added to `found`, and gives the default.
+fn checked<T: Default>(name: &str, outcome: Result<T, Error>, found: &mut Vec<Finding>) -> T {
+    outcome.unwrap_or_else(|error| {
+        found.push(failed_check(name, &error));
+        T::default()
+    })
+}
+
+fn conflict(view: &View) -> Result<Option<Finding>, Error> {
+    let problem = ConflictState::read(view).map_err(fault)?.problem();
+    Ok(problem.map(|what| Finding::new(Code::MetadataConflict, what)))
+}
+
+/// When the newest backup was written, whether manual or automatic.
+fn last_backup_ms(view: &View) -> Result<Option<u64>, Error> {
+    let manual = queries::backups(view)
+        .map_err(fault)?
+        .completed
+        .map(|mark| mark.at.0);
+    let automatic = Position::read(view).map_err(fault)?.newest_ms();
+    Ok(manual.max((automatic > 0).then_some(automatic)))
+}
+
+pub(crate) fn assessment(findings: Vec<Finding>) -> Assessment {
+    let mut assessment = Assessment::default();
+    for finding in findings {
+        let mut message = StatusFinding::default();
+        message.code = finding.code.name().to_owned();
+        message.severity = finding.code.severity().name().to_owned();
+        message.remedy = finding.code.remedy().to_owned();
+        message.node = finding.node;
+        message.subject = finding.subject;
+        message.what = finding.what;
+        assessment.findings.push(message);
+    }
+    assessment
 }
 
 /// The inputs of a status report.
@@ -162,6 +226,7 @@ pub(crate) struct Facts<'a> {
 }
 
 impl Facts<'_> {
+    /// The status without its problems.
     pub(crate) fn status(&self) -> ClusterStatus {
         let name_of = |id: NodeId| {
             let named = self.nodes.iter().find(|(node, _)| *node == id);
@@ -180,7 +245,7 @@ impl Facts<'_> {
             answered_by: name_of(self.own.0).unwrap_or_default(),
             leader: self.leader().and_then(name_of),
             term: self.leadership.term,
-            problems: self.problems(&nodes),
+            problems: Vec::new(),
             nodes,
         }
     }
@@ -282,9 +347,8 @@ impl Facts<'_> {
         lacks.max(then.saturating_sub(applied))
     }
 
-    fn problems(&self, nodes: &[NodeStatus]) -> Vec<Problem> {
+    pub(crate) fn findings(&self, nodes: &[NodeStatus]) -> Vec<Finding> {
         let mut found = Vec::new();
-        let mut cluster = |what: String| found.push(Problem { node: None, what });
         if self.leader().is_none() {
             // Without an overview, this node may be the only one that is cut off.
             let scope = if self.overview.is_some() {
@@ -292,46 +356,43 @@ impl Facts<'_> {
             } else {
                 " on this node; ask another node too"
             };
-            cluster(format!(
-                "no leader with a majority: writes are unavailable and reads are blocked{scope}"
-            ));
+            let what =
+                format!("no leader with a majority: writes are unavailable and reads are blocked{scope}");
+            found.push(Finding::new(Code::NoLeader, what));
         }
         if self.incidents > 0 {
-            cluster(format!(
+            let what = format!(
                 "{} invariant violations were recorded, which indicates a bug in Holdfast; see `holdfast admin \
                  cluster incidents`",
                 self.incidents
-            ));
+            );
+            found.push(Finding::new(Code::InvariantViolated, what));
         }
-        self.stuck_garbage().into_iter().for_each(cluster);
+        found.extend(self.stuck_garbage());
         for node in nodes {
             let told = self.of_node(node, median_clock(nodes)).into_iter();
-            found.extend(told.map(|what| Problem {
-                node: Some(node.name.clone()),
-                what,
-            }));
+            found.extend(told.map(|finding| finding.on_node(&node.name)));
         }
         found
     }
 
-    fn of_node(&self, node: &NodeStatus, median_clock: Option<i64>) -> Vec<String> {
+    fn of_node(&self, node: &NodeStatus, median_clock: Option<i64>) -> Vec<Finding> {
         let mut found = Vec::new();
         // Without a leader every node looks unreachable, and that is already reported.
         if self.overview.is_some() && !node.reachable {
             let heard = self.member(NodeId(node.id)).and_then(|member| member.heard);
-            found.push(match heard {
+            let what = match heard {
                 Some(age) => format!("unreachable from the leader for {} s", age.as_secs()),
                 None => "unreachable from the leader".to_owned(),
-            });
+            };
+            found.push(Finding::new(Code::PeerUnreachable, what));
             return found;
         }
         let is_new = |report: &&NodeReport| is_recent(Duration::from_millis(report.age_ms));
         let Some(report) = node.report.as_ref().filter(is_new) else {
             if self.overview.is_some() {
-                found.push(
-                    "reachable but not reporting its status: it is starting, or its jobs are stuck"
-                        .to_owned(),
-                );
+                let what = "reachable but not reporting its status: it is starting, or its jobs are stuck";
+                found.push(Finding::new(Code::NodeSilent, what));
             }
             return found;
         };
@@ -343,47 +404,45 @@ impl Facts<'_> {
                 "queried node's"
             };
             let sign = if offset < 0 { "-" } else { "" };
-            found.push(format!(
+            let what = format!(
                 "its clock differs from the {others} by {sign}{}",
                 span(offset.unsigned_abs())
-            ));
+            );
+            found.push(Finding::new(Code::ClockSkew, what));
         }
         if report.disk_free < LOW_DISK.min(report.disk_total / 4) {
-            found.push(format!(
-                "its data directory has {} MiB left",
-                report.disk_free >> 20
-            ));
+            let what = format!("its data directory has {} MiB left", report.disk_free >> 20);
+            found.push(Finding::new(Code::DataDirFull, what));
         }
         if node.leaving {
-            found.push("its removal has not finished; if this lasts, see the leader's log".to_owned());
+            let what = "its removal has not finished; if this lasts, see the leader's log";
+            found.push(Finding::new(Code::NodeLeaving, what));
         }
         if report.keys_locked > 0 {
-            found.push(format!(
-                "it lacks the master key of {} buckets",
-                report.keys_locked
-            ));
+            let what = format!("it lacks the master key of {} buckets", report.keys_locked);
+            found.push(Finding::new(Code::MasterKeyMissing, what));
         }
         if !report.drift.is_empty() {
-            found.push(format!(
+            let what = format!(
                 "its configuration file differs from the cluster settings: {}; update the file and reload, or if \
                  the file is right, run `holdfast admin cluster settings edit`",
                 listed(report.drift.iter().map(|difference| difference.key.as_str()))
-            ));
+            );
+            found.push(Finding::new(Code::ConfigDrift, what));
         }
         if !report.awaiting_restart.is_empty() {
             let keys = report.awaiting_restart.iter().map(String::as_str);
-            found.push(format!(
-                "it needs a restart to apply these settings: {}",
-                listed(keys)
-            ));
+            let what = format!("it needs a restart to apply these settings: {}", listed(keys));
+            found.push(Finding::new(Code::RestartNeeded, what));
         }
         let unusable = self.unusable_from(NodeId(node.id));
         if !unusable.is_empty() {
             let names = unusable.iter().map(String::as_str);
-            found.push(format!("it cannot use these backends: {}", listed(names)));
+            let what = format!("it cannot use these backends: {}", listed(names));
+            found.push(Finding::new(Code::BackendUnusable, what));
         }
         if let Some(about) = self.about(NodeId(node.id)) {
-            found.extend(about.problems.iter().cloned());
+            found.extend(about.findings());
         }
         found
     }
@@ -396,17 +455,18 @@ impl Facts<'_> {
     }
 
     /// Deletes that keep failing leave data that the provider bills.
-    fn stuck_garbage(&self) -> Vec<String> {
+    fn stuck_garbage(&self) -> Vec<Finding> {
         let leader = self.leader().and_then(|leader| self.about(leader));
         let jobs = leader.iter().flat_map(|about| &about.jobs);
         let stuck = jobs.filter(|job| job.job == JobId::Collect.name()).filter_map(|job| {
             let (_, row) = self.backends.iter().find(|(id, _)| Some(id.0) == job.backend)?;
             let why = job.failing.as_ref().filter(|_| row.state != BackendState::Removed)?;
-            Some(format!(
+            let what = format!(
                 "garbage on backend {} cannot be deleted; check the bucket's Object Lock retention, the key's \
                  permissions and the monthly budget. The last pass {why}",
                 row.name
-            ))
+            );
+            Some(Finding::new(Code::GarbageStuck, what).about(row.name.as_str()))
         });
         stuck.collect()
     }

@@ -1,5 +1,6 @@
 //! Checks this node's certificates, and publishes the status as metrics for the alert rules.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +32,7 @@ impl Administrator {
         tasks.spawn(MonitorCluster {
             administrator: self,
             forecasts: Vec::new(),
+            counts: BTreeMap::new(),
         });
     }
 }
@@ -67,6 +69,7 @@ impl BackgroundTask for MonitorNode {
 struct MonitorCluster {
     administrator: Administrator,
     forecasts: Vec<BudgetForecast>,
+    counts: BTreeMap<Code, u32>,
 }
 
 impl BackgroundTask for MonitorCluster {
@@ -80,7 +83,7 @@ impl BackgroundTask for MonitorCluster {
     async fn step(&mut self) -> Result<(), StepError> {
         let service = self.administrator.service()?;
         service.check_authority_key().await;
-        Box::pin(service.publish_status(&mut self.forecasts)).await;
+        Box::pin(service.publish_status(&mut self.forecasts, &mut self.counts)).await;
         Ok(())
     }
 }
@@ -128,25 +131,55 @@ impl AdminService {
             .set_problem(Code::CaKeyUnusable, check.await.unwrap_or_default());
     }
 
-    /// `forecasts` are those that were published last.
-    async fn publish_status(&self, forecasts: &mut Vec<BudgetForecast>) {
+    /// `forecasts` and `counts` are those that were published last.
+    async fn publish_status(&self, forecasts: &mut Vec<BudgetForecast>, counts: &mut BTreeMap<Code, u32>) {
         let Ok((status, health)) = self.assess_for(Caller::Monitor).await else {
+            publish_findings(counts, &[Code::CheckFailed]);
             return metrics::gauge!(names::STATUS_PROBLEMS).set(1.0);
         };
+        let findings = health
+            .assessment
+            .iter()
+            .flat_map(|assessment| &assessment.findings);
+        let codes: Vec<_> = findings
+            .filter_map(|finding| Code::named(&finding.code))
+            .collect();
+        publish_findings(counts, &codes);
+        // A failed check leaves its figures empty, which must not read as a measured 0.
+        let empty = if codes.contains(&Code::CheckFailed) {
+            node_common::ENDED_GAUGE
+        } else {
+            0.0
+        };
+        let figure = |value: u64| if value == 0 { empty } else { value as f64 };
         metrics::gauge!(names::STATUS_PROBLEMS).set(status.problems.len() as f64);
         let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
         let drifted = reports.filter(|report| !report.drift.is_empty());
         metrics::gauge!(names::CONFIG_DRIFT).set(drifted.count() as f64);
-        metrics::gauge!(names::HISTORY_BYTES).set(health.history_bytes as f64);
-        metrics::gauge!(names::HISTORY_SHORTENED).set(health.shortened_histories as f64);
+        metrics::gauge!(names::HISTORY_BYTES).set(figure(health.history_bytes));
+        metrics::gauge!(names::HISTORY_SHORTENED).set(figure(health.shortened_histories));
         for (kind, failures) in [
             ("node", health.survivable_node_failures),
             ("backend", health.survivable_backend_failures),
         ] {
-            metrics::gauge!(names::SURVIVABLE_FAILURES, "kind" => kind).set(failures.unwrap_or(0));
+            metrics::gauge!(names::SURVIVABLE_FAILURES, "kind" => kind)
+                .set(failures.map_or(empty, f64::from));
         }
         publish_forecasts(forecasts, &health.budget_forecasts);
         *forecasts = health.budget_forecasts;
+    }
+}
+
+/// `counts` keeps every code that was ever published, so that its series returns to 0.
+fn publish_findings(counts: &mut BTreeMap<Code, u32>, current: &[Code]) {
+    counts.values_mut().for_each(|count| *count = 0);
+    for code in current {
+        *counts.entry(*code).or_default() += 1;
+    }
+    for (code, count) in counts {
+        let name = code.name();
+        let severity = code.severity().name();
+        metrics::gauge!(names::STATUS_FINDINGS, "code" => name, "severity" => severity).set(*count);
     }
 }
 
@@ -161,5 +194,22 @@ fn publish_forecasts(earlier: &[BudgetForecast], current: &[BudgetForecast]) {
         let backend = series.backend.clone();
         let budget = series.budget.clone();
         metrics::gauge!(names::BUDGET_EXHAUSTION, "backend" => backend, "budget" => budget).set(seconds);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cleared_finding_is_published_as_zero() {
+        let mut counts = BTreeMap::new();
+        publish_findings(&mut counts, &[Code::DiskFull, Code::DiskFull]);
+        assert_eq!(counts, BTreeMap::from([(Code::DiskFull, 2)]));
+        publish_findings(&mut counts, &[Code::KitMissing]);
+        assert_eq!(
+            counts,
+            BTreeMap::from([(Code::DiskFull, 0), (Code::KitMissing, 1)])
+        );
     }
 }

@@ -332,9 +332,9 @@ async fn status_shows_a_draining_disk_and_the_class_it_blocks() {
             now_ms: 0,
         };
         facts.backends[2].1.state = BackendState::Draining;
-        let findings = Findings::of(&service, &view, &facts, None, None).unwrap();
+        let findings = Findings::of(&service, &view, &facts, Ok(None), Ok(None));
         assert_eq!(findings.health.disks[0].backend, "memory-3");
-        let problems = findings.problems.join("\n");
+        let problems = format!("{:?}", findings.list);
         assert!(
             problems.contains("GLACIER stores 2+1 on memory-1, memory-2, memory-3 (draining)"),
             "{problems}"

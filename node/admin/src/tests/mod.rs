@@ -7,6 +7,7 @@ mod confirm_time;
 mod diagnosis;
 mod draining;
 mod explain;
+mod findings;
 mod history;
 mod incidents;
 mod inventory;

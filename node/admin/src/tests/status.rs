@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use api_admin::port::{ClusterStatus, Role, Vote};
+use node_common::findings::Finding;
 use node_storage::node_report::{About, Drift, NodeReport};
 use node_storage::testing::{Options, World};
 use raft::{Leadership, Member, MemberRole, Overview, Role as RaftRole};
@@ -16,8 +17,8 @@ use raft_types::{
 use super::{admin_service, file};
 use crate::census::Caller;
 use crate::service::ReceivedReport;
-use crate::status::Facts;
 use crate::status::health::Findings;
+use crate::status::{Facts, assessment};
 
 const NOW: u64 = 1_800_000_000_000;
 
@@ -85,7 +86,7 @@ pub(super) fn node(id: u64) -> (NodeId, NodeRecord) {
 }
 
 /// The status of three healthy nodes, modified by `change`. The first is the leader and the second is queried.
-fn status(change: impl FnOnce(&mut Facts<'_>)) -> ClusterStatus {
+pub(super) fn assess(change: impl FnOnce(&mut Facts<'_>)) -> (ClusterStatus, Vec<Finding>) {
     let identity = identity();
     let backend = BackendRecord {
         name: BackendName::new("disk").unwrap(),
@@ -124,14 +125,22 @@ fn status(change: impl FnOnce(&mut Facts<'_>)) -> ClusterStatus {
         now_ms: NOW,
     };
     change(&mut facts);
-    facts.status()
+    let status = facts.status();
+    let findings = facts.findings(&status.nodes);
+    (status, findings)
 }
 
-fn of<'a>(facts: &'a mut Facts<'_>, id: u64) -> &'a mut ReceivedReport {
+fn status(change: impl FnOnce(&mut Facts<'_>)) -> ClusterStatus {
+    let (mut status, findings) = assess(change);
+    status.problems = assessment(findings).problems();
+    status
+}
+
+pub(super) fn of<'a>(facts: &'a mut Facts<'_>, id: u64) -> &'a mut ReceivedReport {
     facts.received.get_mut(&NodeId(id)).unwrap()
 }
 
-fn seat<'a>(facts: &'a mut Facts<'_>, id: usize) -> &'a mut Member {
+pub(super) fn seat<'a>(facts: &'a mut Facts<'_>, id: usize) -> &'a mut Member {
     &mut facts.overview.as_mut().unwrap().members[id - 1]
 }
 
@@ -342,7 +351,7 @@ async fn an_abstaining_voter_does_not_count_towards_survivable_failures() {
             incidents: 0,
             now_ms: NOW,
         };
-        let findings = Findings::of(&service, &view, &facts, census.as_deref(), None).unwrap();
+        let findings = Findings::of(&service, &view, &facts, Ok(census.as_deref()), Ok(None));
         assert_eq!(findings.health.survivable_node_failures, Some(survivable));
         assert_eq!(findings.health.survivable_zone_failures, Some(survivable));
     }

@@ -1,5 +1,9 @@
 //! The problems and notes of `holdfast admin status`.
 
+mod protection;
+pub mod sentences;
+
+pub use protection::Protection;
 pub use raft_types::status_code::{Code, Severity};
 
 /// One occurrence of a problem or note.
@@ -34,6 +38,12 @@ impl Finding {
     pub fn about(mut self, subject: &str) -> Self {
         self.subject = subject.to_owned();
         self
+    }
+}
+
+impl std::fmt::Display for Finding {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} [{}]", self.what, self.code.name())
     }
 }
 

@@ -155,6 +155,7 @@ impl LocalNodeStatus {
             disk_total,
             disk_reserve: space.map_or(0, |space| space.reserve),
             disks: self.disks(),
+            file_systems: self.file_systems(),
             is_managed: self.is_managed,
             clock_ms: SystemClock.now().0,
             s3_address: self.s3_address.clone(),
@@ -173,6 +174,14 @@ impl LocalNodeStatus {
             jobs: self.job_status.reports(),
             ..About::with_findings(self.findings_at(raft_time::monotonic()))
         }
+    }
+
+    fn file_systems(&self) -> BTreeMap<String, String> {
+        let directories = self.directories.lock();
+        directories
+            .iter()
+            .filter_map(|(name, gauge)| Some((name.clone(), gauge.file_system.lock().clone()?)))
+            .collect()
     }
 
     fn disks(&self) -> BTreeMap<String, DiskSpace> {

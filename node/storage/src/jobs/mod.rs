@@ -85,6 +85,7 @@ pub use recovery_hold::{AfterRecovery, HELD_AFTER_RECOVERY, holds_drain, holds_s
 pub use repair::{DialWorker, RebalancePlan, RemoteWorkers, goals};
 pub use runner::{BackgroundTask, BackgroundTasks, StepError};
 pub use schedule::{Schedule, SteppedJob};
+pub use scrub::scrubs_in_full;
 pub(crate) use status_registry::JobStatusRegistry;
 #[cfg(any(test, feature = "testing"))]
 pub use steps::Steps;

@@ -19,7 +19,7 @@ use super::repair::{file_of, verify_on_owner};
 use super::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, JobId, Pass, Progress, Shared};
 use crate::jobs::next_tick;
-use crate::replicas::{Depth, Verification};
+use crate::replicas::{Backends, Depth, Verification};
 
 /// Blob ids are uniformly random below this, because their first two bytes are zero.
 const ID_SPACE: u128 = 1 << 112;
@@ -225,7 +225,7 @@ async fn verify(
         .iter()
         .filter(|replica| replica.backend == backend && replica.state != ReplicaState::Removing)
     {
-        let depth = depth(shared, settings.scrub.mode, replica.backend);
+        let depth = depth(&shared.backends, settings.scrub.mode, replica.backend);
         let file = file_of(content, replica);
         let bytes = depth.bytes(&file);
         if replica.state == ReplicaState::Suspect {
@@ -266,8 +266,13 @@ async fn verify(
     Ok(())
 }
 
-fn depth(shared: &Shared, mode: ScrubMode, backend: BackendId) -> Depth {
-    let is_egress_scarce = shared.backends.account(backend).is_some_and(|account| {
+/// Whether scrubbing reads whole replicas from the backend.
+pub fn scrubs_in_full(backends: &Backends, mode: ScrubMode, backend: BackendId) -> bool {
+    matches!(depth(backends, mode, backend), Depth::Full)
+}
+
+fn depth(backends: &Backends, mode: ScrubMode, backend: BackendId) -> Depth {
+    let is_egress_scarce = backends.account(backend).is_some_and(|account| {
         let settings = account.settings();
         settings
             .budgets

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use node_common::findings::Code;
 use node_common::human::{moment, span};
 use node_storage::metadata::ClockReading;
 use raft::TOLERANCE;
@@ -20,18 +21,20 @@ impl Findings<'_> {
         let clocks = self.service.metadata.read_clocks()?;
         self.health.expiry_lag_ms = notable_lag(&clocks);
         let ahead = queries::clock(self.view)?.0.saturating_sub(clocks.agreed.0);
-        self.problems
-            .extend(expiry_problem(&clocks, Duration::from_millis(ahead)));
+        if let Some(what) = expiry_problem(&clocks, Duration::from_millis(ahead)) {
+            self.add(Code::ExpiryClockOff, what);
+        }
         if Duration::from_millis(ahead) > 2 * TOLERANCE {
             let upgrade = if queries::has_feature(self.view, Feature::ClockRewind)? {
                 ""
             } else {
                 ", and run `holdfast admin cluster upgrade finalize` so that it can return"
             };
-            self.problems.push(format!(
+            let what = format!(
                 "cluster time is {} ahead, so new objects get future timestamps; check the clock of every node{upgrade}",
                 span(ahead)
-            ));
+            );
+            self.add(Code::ClusterTimeAhead, what);
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Reports blocked erasure coding. Repair reports only the reason, so the classes and backends are inferred here.
 
+use node_common::findings::Code;
 use node_planner::repair::{Hold, Policy};
 use node_storage::jobs::{JobId, goals};
 use raft_machine::Fault;
@@ -22,7 +23,7 @@ impl Findings<'_> {
             {
                 let mut sentences = vec![format!("erasure coding of some data is blocked: {hold}")];
                 sentences.extend(self.coded_classes()?);
-                self.problems.push(sentences.join(". "));
+                self.add(Code::CodingBlocked, sentences.join(". "));
             }
         }
         Ok(())

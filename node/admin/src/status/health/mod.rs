@@ -1,8 +1,10 @@
 //! The cluster-wide part of `status`: the failures that the cluster can survive, its space, and overdue work.
 
+mod capacity;
 mod clocks;
 mod coding;
 mod history;
+mod notes;
 mod overdue;
 mod policies;
 mod rechecks;
@@ -12,6 +14,7 @@ mod topology;
 
 use api_admin::port::Error;
 use api_admin::proto::{DiskUsage, Health, KeyDestruction};
+use node_common::findings::{Code, Finding};
 use node_common::human::bytes;
 use node_planner::repair::Goals;
 use node_storage::jobs::goals;
@@ -21,7 +24,7 @@ use raft_types::BackendName;
 use raft_types::named_key::NamedKeyState;
 use raft_types::records::{BackendState, StorageClass};
 
-use super::Facts;
+use super::{Facts, failed_check};
 use crate::census::{self, Census, Layout, Placement};
 use crate::holders::Holders;
 use crate::service::{AdminService, fault, is_recent};
@@ -31,53 +34,92 @@ pub(crate) struct Findings<'a> {
     view: &'a View,
     facts: &'a Facts<'a>,
     pub(crate) health: Health,
-    pub(crate) problems: Vec<String>,
+    pub(crate) list: Vec<Finding>,
+    /// How many more bytes of objects fit, and with how many replicas.
+    pub(super) fits: Option<(u64, u32)>,
 }
 
 impl<'a> Findings<'a> {
+    /// Runs every check. `census` is `None` while the replicas are being counted.
     pub(crate) fn of(
         service: &'a AdminService,
         view: &'a View,
         facts: &'a Facts<'a>,
-        census: Option<&Census>,
-        changed_since_kit: Option<Vec<&str>>,
-    ) -> Result<Self, Error> {
+        census: Result<Option<&Census>, Error>,
+        changed_since_kit: Result<Option<Vec<&str>>, Error>,
+    ) -> Self {
         let mut findings = Self {
             service,
             view,
             facts,
             health: Health::default(),
-            problems: Vec::new(),
+            list: Vec::new(),
+            fits: None,
         };
         let policy = service.backends.policy();
         let standard = policy.classes.defined.get(&StorageClass::Standard);
         findings.health.replication_factor = standard
             .and_then(|class| class.factor)
             .unwrap_or(policy.replication.factor);
-        findings.history().map_err(fault)?;
-        findings.key_destructions().map_err(fault)?;
-        findings.health.budget_forecasts =
-            crate::usage::forecasts(view, &policy, service.metadata.agreed_now().0)?;
+        findings.check("history", Self::history);
+        findings.check("named keys", Self::key_destructions);
+        findings.check("budget forecasts", Self::budget_forecasts);
         // Without a leader there are no reports, and every other node would look lost.
         if facts.leader().is_some() {
-            findings.redundancy(census).map_err(fault)?;
-            findings.space().map_err(fault)?;
+            findings.check("redundancy", |findings| {
+                findings.redundancy(census?).map_err(fault)
+            });
+            findings.check("space", Self::space);
+            findings.check("free capacity", Self::capacity);
         }
         findings.links();
         findings.locate_disks();
-        findings.overdue()?;
-        findings.clocks().map_err(fault)?;
-        findings.blocked_coding().map_err(fault)?;
-        findings.policies().map_err(fault)?;
-        findings.restorable().map_err(fault)?;
-        findings.recovery_kit(changed_since_kit);
-        Ok(findings)
+        findings.jobs();
+        findings.check("machines", Self::machines);
+        findings.check("transfers", Self::transfers);
+        findings.check("access keys", Self::access_keys);
+        findings.check("quarantines", Self::quarantines);
+        findings.check("clocks", Self::clocks);
+        findings.check("erasure coding", Self::blocked_coding);
+        findings.check("policies", Self::policies);
+        findings.check("restorable span", Self::restorable);
+        findings.check("recovery kit", |findings| {
+            changed_since_kit.map(|changed| findings.recovery_kit(changed))
+        });
+        findings.notes();
+        findings
+    }
+
+    /// Runs one check. If it fails, its findings so far stay, but its figures go, because they may be partial sums.
+    fn check<E: std::error::Error>(&mut self, name: &str, run: impl FnOnce(&mut Self) -> Result<(), E>) {
+        let before = self.health.clone();
+        if let Err(error) = run(self) {
+            self.health = before;
+            self.list.push(failed_check(name, &error));
+        }
+    }
+
+    fn add(&mut self, code: Code, what: String) {
+        self.list.push(Finding::new(code, what));
+    }
+
+    fn add_about(&mut self, code: Code, subject: &str, what: String) {
+        self.list.push(Finding::new(code, what).about(subject));
+    }
+
+    fn budget_forecasts(&mut self) -> Result<(), Error> {
+        let policy = self.service.backends.policy();
+        let now = self.service.metadata.agreed_now();
+        self.health.budget_forecasts = crate::usage::forecasts(self.view, &policy, now.0)?;
+        Ok(())
     }
 
     fn redundancy(&mut self, census: Option<&Census>) -> Result<(), Fault> {
         let Some(census) = census else {
-            self.problems
-                .push("the replicas are still being counted; check again in a minute".to_owned());
+            self.add(
+                Code::ReplicasUncounted,
+                "the replicas are still being counted; check again in a minute".to_owned(),
+            );
             return Ok(());
         };
         let Facts {
@@ -167,18 +209,20 @@ impl<'a> Findings<'a> {
         let unreadable = self.health.unreadable_blobs;
         if unreadable > 0 {
             let shards = if has_classes { " and too few shards" } else { "" };
-            self.problems.push(format!(
+            let what = format!(
                 "{unreadable} of {total} blobs have no reachable replica{shards}; bring their backends back if you can. \
                  `holdfast admin backends lost --without BACKEND` lists the objects"
-            ));
+            );
+            self.add(Code::ObjectsUnreadable, what);
         }
         let short = self.health.under_replicated_blobs - unreadable;
         if short > 0 {
             let shards = if has_classes { ", or lack shards" } else { "" };
-            self.problems.push(format!(
+            let what = format!(
                 "{short} of {total} blobs have fewer reachable replicas than their replication factor{shards}; `holdfast \
                  admin jobs` shows the repair and what it waits for"
-            ));
+            );
+            self.add(Code::UnderReplicated, what);
         }
     }
 
@@ -219,11 +263,12 @@ impl<'a> Findings<'a> {
                 } else {
                     ""
                 };
-                self.problems.push(format!(
+                let what = format!(
                     "the disk of backend {name} is nearly full, with {} left for objects; delete objects or add \
                      storage{effect}{history}",
                     bytes(disk.usable)
-                ));
+                );
+                self.add_about(Code::DiskFull, name, what);
             }
             let mut usage = DiskUsage::default();
             usage.backend = name.to_owned();
@@ -234,11 +279,12 @@ impl<'a> Findings<'a> {
         }
         // `pack` fills one backend after the other by design.
         if !at_quota.is_empty() && below_quota.len() < self.health.replication_factor as usize {
-            self.problems.push(format!(
+            let what = format!(
                 "too few backends have space for new replicas: {} at 95 % of quota_bytes or more; raise it, delete \
                  objects or add a backend{history}",
                 at_quota.join(", ")
-            ));
+            );
+            self.add(Code::QuotaFull, what);
         }
         self.class_space(&below_quota);
         self.advise_on_space();
@@ -252,11 +298,12 @@ impl<'a> Findings<'a> {
             let backends = class.backends.iter();
             let usable = backends.filter(|name| below_quota.contains(name)).count();
             if usable < class.factor as usize {
-                self.problems.push(format!(
+                let what = format!(
                     "storage class {} has replication factor {}, but only {usable} of its backends are active and \
                      below 95 % of quota_bytes; raise the quota or add a backend to the class",
                     class.class, class.factor
-                ));
+                );
+                self.add_about(Code::ClassFull, &class.class.to_string(), what);
             }
         }
     }
@@ -279,11 +326,12 @@ impl<'a> Findings<'a> {
             None => "missing",
             Some([]) => "current",
             Some(changed) => {
-                self.problems.push(format!(
+                let what = format!(
                     "the recovery kit is out of date after a change of {}; write a new one with `holdfast admin \
                      backups recovery-kit FILE`",
                     changed.join(", ")
-                ));
+                );
+                self.add(Code::KitOutdated, what);
                 "outdated"
             }
         };

@@ -1,6 +1,7 @@
 //! Problems of work that does not finish, and of credentials that will expire.
 
 use api_admin::port::Error;
+use node_common::findings::Code;
 use node_common::human::span;
 use node_crypto::Purpose;
 use node_identity::grants::key_status;
@@ -11,34 +12,30 @@ use raft_types::records::BackendState;
 
 use super::Findings;
 use crate::quarantine::earlier_incarnations;
-use crate::service::fault;
 use crate::transfers;
 
 /// An access key is reported this long before it expires, and a quarantine once it has lasted this long.
 const NOTICE_MS: u64 = 14 * 86_400_000;
 
 impl Findings<'_> {
-    pub(super) fn overdue(&mut self) -> Result<(), Error> {
-        self.jobs();
-        self.machines().map_err(fault)?;
-        self.transfers().map_err(fault)?;
-        self.access_keys().map_err(fault)?;
+    pub(super) fn quarantines(&mut self) -> Result<(), Error> {
         for old in earlier_incarnations(self.view)?
             .iter()
             .filter(|old| old.ended_ms.is_none())
         {
             if self.facts.now_ms.saturating_sub(old.known_until_ms) > NOTICE_MS {
-                self.problems.push(format!(
+                let what = format!(
                     "incarnation {} is still in quarantine, which keeps its leftover data; see \
                      `holdfast admin backups quarantine`",
                     old.incarnation
-                ));
+                );
+                self.add(Code::QuarantineOverdue, what);
             }
         }
         Ok(())
     }
 
-    fn jobs(&mut self) {
+    pub(super) fn jobs(&mut self) {
         let backends = &self.facts.backends;
         let has_drain = backends
             .iter()
@@ -62,23 +59,21 @@ impl Findings<'_> {
                 let place = row
                     .map(|row| format!(" on backend {}", row.name))
                     .unwrap_or_default();
-                self.problems.push(format!(
-                    "job {} keeps failing{place}. The last pass {why}",
-                    job.job
-                ));
+                let what = format!("job {} keeps failing{place}. The last pass {why}", job.job);
+                self.add_about(Code::JobFailing, &job.job, what);
             }
             for obstacle in [Obstacle::NoTarget, Obstacle::NoSource] {
                 if has_drain
                     && job.job == JobId::Replicate.name()
                     && job.held.contains_key(&obstacle.to_string())
                 {
-                    self.problems.push(format!("a drain is stalled: {obstacle}"));
+                    self.add(Code::DrainStalled, format!("a drain is stalled: {obstacle}"));
                 }
             }
         }
     }
 
-    fn machines(&mut self) -> Result<(), Fault> {
+    pub(super) fn machines(&mut self) -> Result<(), Fault> {
         // A node reports it if it cannot read the settings.
         let Ok(settings) = self.service.current_settings() else {
             return Ok(());
@@ -90,40 +85,45 @@ impl Findings<'_> {
                 let counters = row
                     .map(|(id, _)| queries::backend_counters(self.view, *id))
                     .transpose()?;
-                self.problems.push(format!(
+                let what = format!(
                     "disk {name} is being replaced by {successor}, with {} replicas left. If some have no other copy, \
                      mount the old disk and rejoin its machine or, if it is gone for good, run `holdfast admin \
                      backends remove {name} --accept-loss`",
                     counters.unwrap_or_default().replicas
-                ));
+                );
+                self.add_about(Code::DiskReplacing, name.as_str(), what);
             } else if let Some(owner) = backend.node()
                 && self.facts.own.1.is_managed
                 && row.is_some_and(|(_, row)| row.state == BackendState::Removed || row.is_to_be_removed())
             {
-                self.problems.push(format!(
+                let what = format!(
                     "the removal of disk {name} of {owner} is unfinished; run `holdfast admin backends disks remove \
                      {name}` to its end, or repeat the command that began the removal"
-                ));
+                );
+                self.add_about(Code::DiskRemovalUnfinished, name.as_str(), what);
             } else if let Some(owner) = backend.node()
                 && row.is_none_or(|(_, row)| row.state != BackendState::Removed)
                 && self.facts.nodes.iter().all(|(_, node)| node.name != *owner)
             {
-                self.problems.push(format!(
+                let what = format!(
                     "{owner} has disk {name} but is not a member; start it if it has just run `holdfast join`, or else \
                      run `holdfast admin cluster nodes invite --replace {owner}`"
-                ));
+                );
+                self.add_about(Code::NodeNotMember, owner.as_str(), what);
             }
         }
         Ok(())
     }
 
-    fn transfers(&mut self) -> Result<(), Fault> {
+    pub(super) fn transfers(&mut self) -> Result<(), Fault> {
         for (key, row) in queries::transfers(self.view)? {
             let Some(bucket) = queries::bucket(self.view, key.bucket)?.filter(|_| !row.is_cancelled) else {
                 continue;
             };
             let problem = transfers::problem(bucket.name.as_str(), key.transfer.0, &row, self.facts.now_ms);
-            self.problems.extend(problem);
+            if let Some(what) = problem {
+                self.add_about(Code::TransferIncomplete, bucket.name.as_str(), what);
+            }
         }
         let conversion = if self.service.keys.encrypts_all() {
             JobId::EncryptExisting
@@ -134,15 +134,16 @@ impl Findings<'_> {
             .walk
             .failed;
         if failed > 0 {
-            self.problems.push(format!(
+            let what = format!(
                 "job {} has skipped {failed} objects; see the leader's log, then run it again",
                 conversion.name()
-            ));
+            );
+            self.add(Code::ConversionIncomplete, what);
         }
         Ok(())
     }
 
-    fn access_keys(&mut self) -> Result<(), Fault> {
+    pub(super) fn access_keys(&mut self) -> Result<(), Fault> {
         for (name, user) in queries::users(self.view)? {
             let active = || user.keys.iter().filter(|key| key_status(&user, key) == "active");
             for key in active() {
@@ -153,10 +154,11 @@ impl Findings<'_> {
                     .open(Purpose::UserSecrets, key.id.as_bytes(), &key.secret)
                     .is_err()
                 {
-                    self.problems.push(format!(
+                    let what = format!(
                         "access key {} of user {name} was stored under another cluster secret; replace it",
                         key.id
-                    ));
+                    );
+                    self.add_about(Code::AccessKeyUnreadable, name.as_str(), what);
                 }
                 // A short-lived key is meant to expire.
                 let Some(end) = key
@@ -169,11 +171,13 @@ impl Findings<'_> {
                     .any(|new| new.created > key.created && new.expires.is_none_or(|later| later > end));
                 let left = end.0.saturating_sub(self.facts.now_ms);
                 if left < NOTICE_MS && !has_successor {
-                    self.problems.push(format!(
+                    let what = format!(
                         "access key {} of user {name} expires in {}; create another with `holdfast admin access access-keys \
                          create`, or delete it",
-                        key.id, span(left)
-                    ));
+                        key.id,
+                        span(left)
+                    );
+                    self.add_about(Code::AccessKeyExpiring, name.as_str(), what);
                 }
             }
         }

@@ -2,6 +2,7 @@
 
 use std::cell::LazyCell;
 
+use node_common::findings::{Code, Finding};
 use node_identity::grants::names::access_documents;
 use node_storage::objects::ReadGranted;
 use raft_machine::{Fault, queries};
@@ -23,14 +24,16 @@ impl Findings<'_> {
         for (id, bucket) in buckets {
             let policy = access_documents(self.view, id, &bucket)?.policy;
             if let Some(defect) = policy.and_then(|policy| policy.defect(has_user)) {
-                problems.push(format!("correct the policy of bucket {}: {defect}", bucket.name));
+                let what = format!("correct the policy of bucket {}: {defect}", bucket.name);
+                problems.push(Finding::new(Code::PolicyDefective, what).about(bucket.name.as_str()));
             }
         }
         if problems.len() > MAX_NAMED {
             let more = problems.drain(MAX_NAMED..).count();
-            problems.push(format!("the policies of {more} more buckets need a correction"));
+            let what = format!("the policies of {more} more buckets need a correction");
+            problems.push(Finding::new(Code::PolicyDefective, what));
         }
-        self.problems.extend(problems);
+        self.list.extend(problems);
         Ok(())
     }
 }

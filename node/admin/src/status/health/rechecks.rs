@@ -1,5 +1,6 @@
 //! Disks that are being checked for lost replicas.
 
+use node_common::findings::Code;
 use node_storage::jobs::is_rechecking;
 use raft_machine::Fault;
 
@@ -14,11 +15,12 @@ impl Findings<'_> {
         for (id, row) in &self.facts.backends {
             if holders.is_reachable(*id) && policy.is_directory(row) && is_rechecking(self.view, *id)? {
                 unchecked.push(*id);
-                self.problems.push(format!(
+                let what = format!(
                     "disk {} may have lost replicas, and does not count towards redundancy while it is checked; \
                      keep the other machines running until then",
                     row.name
-                ));
+                );
+                self.add_about(Code::DiskRechecking, row.name.as_str(), what);
             }
         }
         Ok(holders.without(&unchecked))

@@ -2,6 +2,7 @@
 
 use api_admin::proto::RestorableSpan;
 use node_cluster::backup::position::Position;
+use node_common::findings::Code;
 use node_storage::jobs::{BackupOutage, RestoreFloor};
 use raft_machine::{Fault, queries};
 
@@ -25,11 +26,12 @@ impl Findings<'_> {
         let outage = BackupOutage::read(self.view, position.next)?;
         if config.enabled && outage.is_backup_incomplete {
             // No time can be restored completely.
-            self.problems.push(format!(
+            let what = format!(
                 "until the next metadata backup succeeds, a restore may lack up to {} MiB of deleted or overwritten \
                  objects, which were removed to make room for it; add space or check the keys' permissions",
                 outage.bytes.div_ceil(1 << 20)
-            ));
+            );
+            self.add(Code::BackupIncomplete, what);
             return Ok(());
         }
         if position.since_ms == 0 || !config.enabled {

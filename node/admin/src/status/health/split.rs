@@ -18,6 +18,12 @@ impl Findings<'_> {
         let is_size_known = backend.disk.is_some_and(|disk| disk.total > 0);
         let mut space = BackendSpace::default();
         space.backend = backend.row.name.to_string();
+        let policy = self.service.backends.policy();
+        let listed = policy
+            .backends
+            .iter()
+            .find(|listed| listed.name == backend.row.name);
+        space.node = listed.and_then(|listed| Some(listed.node.as_ref()?.to_string()));
         space.stored_bytes = split.stored;
         space.garbage_bytes = split.garbage;
         space.backup_bytes = split.backups;

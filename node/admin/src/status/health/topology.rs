@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api_admin::proto::NodeLink;
+use node_common::findings::Code;
 use node_config::BackendKind;
 use node_planner::Availability;
 use node_planner::repair::Goals;
@@ -54,9 +55,9 @@ impl Findings<'_> {
                 && rows.any(|(id, row)| row.name == *name && !row.cordoned && holders.is_reachable(*id))
         };
         if let Some(why) = settings.unmet_spread(is_open) {
-            self.problems.push(format!(
-                "writes are refused, because {why}; restore the backends, or lower that setting"
-            ));
+            let what =
+                format!("writes are refused, because {why}; restore the backends, or lower that setting");
+            self.add(Code::SpreadUnmet, what);
         }
     }
 
@@ -116,10 +117,11 @@ impl Findings<'_> {
             .flat_map(|about| &about.jobs);
         let reason = node_planner::repair::Hold::Offsite.to_string();
         if count > 0 && (is_closed || jobs.flat_map(|job| job.held.keys()).any(|held| *held == reason)) {
-            self.problems.push(format!(
+            let what = format!(
                 "{count} blobs lack their off-site copy, because that backend is down, cordoned, full or over budget; see \
                  `holdfast admin backends list`"
-            ));
+            );
+            self.add(Code::OffsiteBlocked, what);
         }
     }
 }

@@ -1,0 +1,145 @@
+//! Findings that an operator should know of, but that leave the cluster healthy.
+
+use api_admin::proto::Health;
+use node_common::findings::{Code, Finding, Protection, sentences};
+use node_storage::jobs::scrubs_in_full;
+use raft_types::records::BackendState;
+
+use super::Findings;
+
+impl Findings<'_> {
+    /// Runs last, because most notes follow from the figures of the other checks.
+    pub(super) fn notes(&mut self) {
+        let protection = self.protection();
+        self.list.extend(protection.note());
+        self.list.extend(of_figures(&self.health));
+        if protection.scrubs {
+            self.scrubbed_providers();
+        }
+        self.unfinalized_upgrade();
+    }
+
+    pub(crate) fn protection(&self) -> Protection {
+        let policy = self.service.backends.policy();
+        let backup = self.service.config.lock().node.backup.clone();
+        Protection {
+            encrypts: self.service.keys.encrypts_all(),
+            history_window: policy.history_window,
+            scrubs: policy.maintenance.scrub.interval.is_some(),
+            restore_window: backup.enabled.then_some(backup.restore_window),
+        }
+    }
+
+    fn scrubbed_providers(&mut self) {
+        let policy = self.service.backends.policy();
+        let mode = policy.maintenance.scrub.mode;
+        for (id, row) in &self.facts.backends {
+            let name = &row.name;
+            let is_provider = policy
+                .backends
+                .iter()
+                .any(|listed| listed.is_provider && listed.name == *name);
+            if is_provider
+                && row.state == BackendState::Active
+                && scrubs_in_full(&self.service.backends, mode, *id)
+            {
+                let what = format!(
+                    "each scrub cycle downloads every replica from backend {name}; if the provider bills for that, \
+                     set integrity.scrubber_mode to sample"
+                );
+                self.add_about(Code::ProviderScrubbedInFull, name.as_str(), what);
+            }
+        }
+    }
+
+    fn unfinalized_upgrade(&mut self) {
+        let facts = self.facts;
+        let active = facts.identity.feature_level.0;
+        let reports = facts.nodes.iter().filter_map(|(id, _)| facts.about(*id));
+        let newest = reports.map(|about| about.newest_level).max().unwrap_or(active);
+        if newest > active {
+            let what = format!(
+                "the upgrade from feature level {active} to {newest} is not finalized; once every node runs the new \
+                 release, run `holdfast admin cluster upgrade finalize`, which rules out a downgrade"
+            );
+            self.add(Code::UpgradeUnfinalized, what);
+        }
+    }
+}
+
+fn of_figures(health: &Health) -> Vec<Finding> {
+    let mut notes = Vec::new();
+    // Only a finished redundancy check shows whether there is an off-site copy.
+    let lacks_offsite =
+        health.survivable_backend_failures.is_some() && health.blobs_awaiting_offsite.is_none();
+    if health.replication_factor == 1 && lacks_offsite {
+        notes.push(sentences::single_replica());
+    }
+    notes.extend(health.quorum_zone.as_deref().map(sentences::quorum_in_one_zone));
+    if health.recovery_kit == "missing" {
+        notes.push(sentences::kit_missing());
+    }
+    for forecast in &health.budget_forecasts {
+        notes.push(sentences::budget_forecast(
+            &forecast.backend,
+            &forecast.budget,
+            forecast.exhausted_ms,
+            forecast.reset_ms,
+        ));
+    }
+    for pending in &health.key_destructions {
+        notes.push(sentences::key_destruction(&pending.key, pending.due_ms));
+    }
+    notes.extend(health.expiry_lag_ms.map(sentences::expiry_lag));
+    if health.shortened_histories > 0 {
+        notes.push(sentences::history_shortened(health.shortened_histories));
+    }
+    if let Some(span) = &health.restorable {
+        if let Some(reason) = &span.shortened_because {
+            let what = format!("the restorable span is less than backup.restore_window, because {reason}");
+            notes.push(Finding::new(Code::RestoreWindowShortened, what));
+        }
+        notes.extend(span.delayed_until_ms.map(sentences::backup_delayed));
+    }
+    notes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_figure_gives_its_note() {
+        type Cause = fn(&mut Health);
+        let table: &[(Code, Cause)] = &[
+            (Code::SingleReplica, |health| health.replication_factor = 1),
+            (Code::QuorumInOneZone, |health| {
+                health.quorum_zone = Some("a".into())
+            }),
+            (Code::KitMissing, |health| health.recovery_kit = "missing".into()),
+            (Code::BudgetForecast, |health| {
+                health.budget_forecasts.push(Default::default());
+            }),
+            (Code::KeyDestructionPending, |health| {
+                health.key_destructions.push(Default::default());
+            }),
+            (Code::ExpiryClockLagging, |health| health.expiry_lag_ms = Some(1)),
+            (Code::HistoryShortened, |health| health.shortened_histories = 1),
+            (Code::RestoreWindowShortened, |health| {
+                health.restorable.get_or_insert_default().shortened_because = Some("a".into());
+            }),
+            (Code::BackupDelayed, |health| {
+                health.restorable.get_or_insert_default().delayed_until_ms = Some(1);
+            }),
+        ];
+        for (code, cause) in table {
+            let mut health = Health::default();
+            health.survivable_backend_failures = Some(0);
+            assert!(of_figures(&health).is_empty());
+            cause(&mut health);
+            let codes: Vec<_> = of_figures(&health).iter().map(|note| note.code).collect();
+            assert_eq!(codes, [*code]);
+            assert!(!code.is_problem());
+        }
+    }
+}

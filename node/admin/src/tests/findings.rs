@@ -1,0 +1,177 @@
+//! Each cause makes its code appear in the status, and the code clears with it.
+
+use std::time::Duration;
+
+use api_admin::port::Error;
+use node_common::ScrubMode;
+use node_common::findings::Code;
+use node_storage::jobs::JobId;
+use node_storage::node_report::{About, Drift, JobReport};
+use node_storage::testing::{Options, World, bytes};
+use raft_machine::queries;
+
+use super::admin_service;
+use super::status::{assess, of, received, seat};
+use crate::AdminService;
+use crate::status::Facts;
+use crate::status::health::Findings;
+
+type Cause = fn(&mut Facts<'_>);
+
+fn first<'a>(facts: &'a mut Facts<'_>) -> &'a mut About {
+    &mut of(facts, 1).report.about
+}
+
+fn failing(job: JobId) -> JobReport {
+    JobReport {
+        job: job.name().to_owned(),
+        backend: Some(1),
+        failing: Some("failed".to_owned()),
+        ..JobReport::default()
+    }
+}
+
+async fn facts_of<'a>(world: &'a World, service: &AdminService) -> Facts<'a> {
+    let overview = service.settled_overview().await;
+    let view = world.metadata.local();
+    Facts {
+        identity: &world.identity,
+        leadership: world.metadata.leadership(),
+        own: (service.agreement.node, About::default()),
+        overview,
+        received: [(service.agreement.node, received(About::default()))].into(),
+        abstaining: Vec::new(),
+        nodes: queries::nodes(&view).unwrap(),
+        backends: queries::backends(&view).unwrap(),
+        incidents: 0,
+        now_ms: 0,
+    }
+}
+
+/// Whether the status has the code. Also checks that it counts as a problem only if it is one.
+async fn shows(world: &World, code: Code) -> bool {
+    let (status, health) = admin_service(world).assess().await.unwrap();
+    let findings = health.assessment.unwrap().findings;
+    let Some(found) = findings.iter().find(|found| found.code == code.name()) else {
+        return false;
+    };
+    let is_counted = status.problems.iter().any(|problem| problem.what == found.what);
+    assert_eq!(is_counted, code.is_problem(), "{found:?}");
+    true
+}
+
+#[test]
+fn each_fault_of_a_node_gives_only_its_code() {
+    let table: &[(Code, Cause)] = &[
+        (Code::NoLeader, |facts| facts.overview = None),
+        (Code::InvariantViolated, |facts| facts.incidents = 1),
+        (Code::PeerUnreachable, |facts| seat(facts, 3).heard = None),
+        (Code::NodeSilent, |facts| {
+            of(facts, 3).age = Duration::from_secs(9);
+        }),
+        (Code::NodeLeaving, |facts| facts.nodes[0].1.leaving = true),
+        (Code::ClockSkew, |facts| first(facts).clock_ms += 60_000),
+        (Code::DataDirFull, |facts| first(facts).disk_free = 1),
+        (Code::MasterKeyMissing, |facts| first(facts).keys_locked = 1),
+        (Code::ConfigDrift, |facts| {
+            first(facts).drift.push(Drift::default());
+        }),
+        (Code::RestartNeeded, |facts| {
+            first(facts).awaiting_restart.push("a".into());
+        }),
+        (Code::BackendUnusable, |facts| {
+            of(facts, 1).report.identified.clear();
+        }),
+        (Code::GarbageStuck, |facts| {
+            first(facts).jobs.push(failing(JobId::Collect));
+        }),
+        (Code::Other, |facts| {
+            first(facts).problems.push("from an earlier release".into());
+        }),
+    ];
+    assert!(assess(|_| {}).1.is_empty());
+    for &(code, cause) in table {
+        let codes: Vec<_> = assess(cause).1.iter().map(|found| found.code).collect();
+        assert_eq!(codes, [code]);
+    }
+}
+
+#[tokio::test]
+async fn cluster_checks_follow_the_reports() {
+    let table: &[(Code, Cause)] = &[
+        (Code::JobFailing, |facts| {
+            facts.own.1.jobs.push(failing(JobId::Scrub));
+        }),
+        (Code::UpgradeUnfinalized, |facts| {
+            facts.own.1.newest_level = facts.identity.feature_level.0 + 1;
+        }),
+        (Code::DiskFull, |facts| {
+            let own = facts.own.0;
+            let disks = &mut of(facts, own.0).report.about.disks;
+            disks.entry("memory-1".to_owned()).or_default().usable = 0;
+        }),
+    ];
+    let world = World::new().await;
+    let service = admin_service(&world);
+    for &(code, cause) in table {
+        for has_cause in [true, false] {
+            let mut facts = facts_of(&world, &service).await;
+            if has_cause {
+                cause(&mut facts);
+            }
+            let view = world.metadata.local();
+            let list = Findings::of(&service, &view, &facts, Ok(None), Ok(None)).list;
+            assert_eq!(list.iter().any(|found| found.code == code), has_cause, "{code:?}");
+        }
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_failed_check_hides_no_other() {
+    let world = World::new().await;
+    let service = admin_service(&world);
+    {
+        let facts = facts_of(&world, &service).await;
+        let view = world.metadata.local();
+        let census = Err(Error::Internal("a bad block".to_owned()));
+        let findings = Findings::of(&service, &view, &facts, census, Ok(Some(vec!["keys"])));
+        let find = |code| findings.list.iter().find(|found| found.code == code);
+        assert!(find(Code::CheckFailed).unwrap().what.contains("a bad block"));
+        assert!(find(Code::KitOutdated).is_some());
+        assert_eq!(findings.health.survivable_node_failures, None);
+    }
+    assert!(!shows(&world, Code::CheckFailed).await);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn under_replication_follows_the_factor() {
+    let world = World::with(Options::two_copies()).await;
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    for factor in [3, 2] {
+        world.change_policy(|policy| policy.replication.factor = factor);
+        assert_eq!(shows(&world, Code::UnderReplicated).await, factor == 3);
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn notes_follow_the_settings() {
+    let world = World::new().await;
+    assert!(shows(&world, Code::ProtectionOff).await);
+    assert!(shows(&world, Code::KitMissing).await);
+    for (is_provider, mode, is_noted) in [
+        (true, ScrubMode::Auto, true),
+        (true, ScrubMode::Sample, false),
+        (false, ScrubMode::Auto, false),
+    ] {
+        world.change_policy(|policy| {
+            policy.backends[0].is_provider = is_provider;
+            policy.maintenance.scrub.interval = Some(Duration::from_mins(10));
+            policy.maintenance.scrub.mode = mode;
+        });
+        assert_eq!(shows(&world, Code::ProviderScrubbedInFull).await, is_noted);
+    }
+    world.finish().await;
+}
