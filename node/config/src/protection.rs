@@ -3,6 +3,9 @@
 //! These keys are written into generated configurations. They are not defaults, which an upgrade would also apply to
 //! existing clusters.
 
+use std::time::Duration;
+
+use node_common::findings;
 use serde_json::{Value as Json, json};
 
 use crate::{Config, EncryptionMode, Warning};
@@ -46,33 +49,19 @@ pub fn note(Config { node, cluster }: &Config) -> Option<String> {
     if !has_settings && !cluster.file.is_managed() {
         return None;
     }
-    let checks = [
-        (
-            has_settings && cluster.encryption.mode == EncryptionMode::Off,
-            "encryption (set encryption.enabled and a master key)",
-        ),
-        (
-            has_settings && cluster.history_window.is_zero(),
-            "history (set history.window)",
-        ),
-        (
-            !node.backup.enabled,
-            "metadata backups (set backup.enabled on every node)",
-        ),
-        (
-            node.backup.enabled && node.backup.restore_window.is_zero(),
-            "the restore window (set backup.restore_window on every node)",
-        ),
-        (
-            has_settings && cluster.maintenance.scrub.interval.is_none(),
-            "scrubbing (set integrity.enabled)",
-        ),
-    ];
-    let off: Vec<_> = checks
-        .into_iter()
-        .filter_map(|(is_off, what)| is_off.then_some(what))
-        .collect();
-    (!off.is_empty()).then(|| format!("off in this configuration: {}", off.join(", ")))
+    let mut state = findings::Protection {
+        encrypts: cluster.encryption.mode == EncryptionMode::On,
+        history_window: cluster.history_window,
+        scrubs: cluster.maintenance.scrub.interval.is_some(),
+        restore_window: node.backup.enabled.then_some(node.backup.restore_window),
+    };
+    if !has_settings {
+        // Unknown settings are not reported as off.
+        state.encrypts = true;
+        state.history_window = Duration::MAX;
+        state.scrubs = true;
+    }
+    state.note().map(|finding| finding.what)
 }
 
 /// Reports an `encryption` section that has keys but no `enabled`. Its author probably expects encryption.

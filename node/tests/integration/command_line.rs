@@ -11,9 +11,9 @@ backends: [{name: disk, type: fs, path: /usr}]
 users: [{access_key: someone, secret_key: canary-of-the-tests, allowed_buckets: ['*']}]
 ";
 /// What `config check` says about a file without protection.
-const NOTE: &str = "holdfast: note: off in this configuration: encryption (set encryption.enabled and a master key), \
-    history (set history.window), metadata backups (set backup.enabled on every node), \
-    scrubbing (set integrity.enabled)\n";
+const NOTE: &str = "holdfast: note: protection that is off: encryption (set encryption.enabled and a master key), \
+    history (set history.window), scrub (set integrity.enabled), \
+    metadata backups (set backup.enabled and backup.restore_window on every node)\n";
 
 #[test]
 fn version_and_a_good_configuration_go_to_standard_output() {
