@@ -9,6 +9,16 @@
 
 include!("wire/holdfast.admin.v1.topics.rs");
 
+impl Health {
+    #[doc(hidden)]
+    pub fn has_single_replica(&self) -> bool {
+        // Only a finished redundancy check shows whether there is an off-site copy.
+        self.replication_factor == 1
+            && self.survivable_backend_failures.is_some()
+            && self.blobs_awaiting_offsite.is_none()
+    }
+}
+
 impl StatusFinding {
     #[doc(hidden)]
     pub fn is_problem(&self) -> bool {

@@ -69,10 +69,7 @@ impl Findings<'_> {
 
 fn of_figures(health: &Health) -> Vec<Finding> {
     let mut notes = Vec::new();
-    // Only a finished redundancy check shows whether there is an off-site copy.
-    let lacks_offsite =
-        health.survivable_backend_failures.is_some() && health.blobs_awaiting_offsite.is_none();
-    if health.replication_factor == 1 && lacks_offsite {
+    if health.has_single_replica() {
         notes.push(sentences::single_replica());
     }
     notes.extend(health.quorum_zone.as_deref().map(sentences::quorum_in_one_zone));
