@@ -29,6 +29,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let stored = backends.iter().map(|backend| backend.stored_bytes).sum();
     let content = html! {
         (heading("Backends", html! { (bytes(stored)) " stored, replicas included" }, new_backend::form(context)?))
+        (super::status::section(&health))
         @for backend in backends.iter().filter(|backend| backend.state != BackendState::Removed) {
             section.card aria-label=(backend.name) {
                 (summary(context, backend, plan.cordoned.contains(&backend.name)))
@@ -176,7 +177,7 @@ fn curve(usage: &BackendUsage, budget: &BudgetUsage) -> Markup {
             .chain(history)
             .chain([now])
             .collect(),
-        forecast: Some(budget.forecast as f64),
+        forecast: limit.map(|_| budget.forecast as f64),
         limit,
         times: [&day(usage.start_ms), &day(usage.end_ms)],
         format: &format,
@@ -185,7 +186,8 @@ fn curve(usage: &BackendUsage, budget: &BudgetUsage) -> Markup {
         (chart.render())
         @if budget.spent { (badge("bad", "Budget spent")) }
         @else if let Some(at) = budget.exhausted_ms { (badge("warn", format!("Runs out on {}", day(at)))) }
-        @else { small { "Forecast " (format(budget.forecast as f64)) @if limit.is_none() { ", no limit" } } }
+        @else if limit.is_some() { small { "Forecast " (format(budget.forecast as f64)) } }
+        @else { small { "No budget" } }
     }
 }
 

@@ -22,6 +22,7 @@ mod replication;
 mod restore;
 mod roles;
 mod settings;
+mod status;
 mod transfers;
 mod users;
 

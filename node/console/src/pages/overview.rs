@@ -1,15 +1,15 @@
 //! Health, stored data, nodes and current traffic.
 
-use api_admin::port::{ClusterStatus, NodeStatus, Role};
-use api_admin::proto::{Activity, ActivityInterval, BudgetForecast, GetActivityRequest, RestorableSpan};
+use api_admin::port::{NodeStatus, Role};
+use api_admin::proto::{Activity, ActivityInterval, GetActivityRequest, RestorableSpan};
 use maud::{Markup, html};
 use node_admin::service::fault;
-use node_common::human::{bytes, day, moment, span};
+use node_common::human::{bytes, moment, span};
 use raft_machine::{Fault, ReadTables, history, queries};
 
 use crate::charts::Chart;
 use crate::context::ConsoleContext;
-use crate::html::{Page, badge, card_with, count, heading, notice, prose, table, tile};
+use crate::html::{Page, badge, card_with, count, heading, table, tile};
 use crate::problem::Problem;
 use crate::{calls, invitations};
 
@@ -66,7 +66,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         |failures: Option<u32>| failures.map_or_else(|| "Unknown".to_owned(), |count| count.to_string());
     let content = html! {
         (heading("Overview", html! { "Reported by node " (status.answered_by) }, html! {}))
-        (health(&status))
+        (super::status::section(&redundancy))
         div.tiles {
             (tile("Leader", status.leader.as_deref().unwrap_or("None"), format!("Term {}", status.term)))
             (tile("Node failures survivable", survivable(redundancy.survivable_node_failures), format!("{up} of {total} voters reachable")))
@@ -80,8 +80,6 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             (restorable(redundancy.restorable.as_ref()))
             (tile("Metadata backup", status.backup_age_ms.map_or_else(|| "None".to_owned(), |age| format!("{} ago", span(age))), "Automatic or manual"))
         }
-        @if let Some(restorable) = &redundancy.restorable { (backup_notes(restorable)) }
-        @for forecast in &redundancy.budget_forecasts { (budget_note(forecast)) }
         (traffic(&activity?))
         (card_with("Nodes", invitations::form(context, &status.nodes), table("Nodes", &["Node", "Role", "S3 address", "Version", "Uptime", ">Log lag", ">Free disk"], html! {
             @for node in &status.nodes { (row(node)) }
@@ -100,48 +98,6 @@ fn restorable(restorable: Option<&RestorableSpan>) -> Markup {
     let length = span(restorable.until_ms.saturating_sub(restorable.since_ms));
     let range = format!("{} to {}", time(restorable.since_ms), time(restorable.until_ms));
     tile("Restorable span", length, range)
-}
-
-fn budget_note(forecast: &BudgetForecast) -> Markup {
-    let text = format!(
-        "At this month's rate, the {} budget of backend {} runs out on {}. It resets on {}.",
-        forecast.budget,
-        forecast.backend,
-        day(forecast.exhausted_ms),
-        day(forecast.reset_ms)
-    );
-    notice("warn", "A budget will run out", text)
-}
-
-fn backup_notes(restorable: &RestorableSpan) -> Markup {
-    html! {
-        @if let Some(reason) = &restorable.shortened_because {
-            (notice("info", "The restorable span is shortened", prose(&format!("It is less than `backup.restore_window`, because {reason}."))))
-        }
-        @if let Some(next) = restorable.delayed_until_ms {
-            (notice("warn", "A backend's next backup is delayed", format!("A request budget delays it until {}.", moment(next))))
-        }
-    }
-}
-
-fn health(status: &ClusterStatus) -> Markup {
-    let (tone, title) = match (&status.leader, status.problems.len()) {
-        (None, _) => ("bad", "The cluster has no leader".to_owned()),
-        (_, 0) => ("good", "All is well".to_owned()),
-        (_, 1) => ("warn", "1 problem needs attention".to_owned()),
-        (_, problems) => ("warn", format!("{problems} problems need attention")),
-    };
-    html! {
-        section.health.(tone) {
-            h2 { (title) }
-            @if status.leader.is_none() { p { "An election takes a few seconds. If this lasts, start or reconnect a majority of the nodes." } }
-            @if status.problems.is_empty() { p { "Every node is reachable, and nothing needs your attention." } } @else {
-                ul { @for problem in &status.problems {
-                    li { @if let Some(node) = &problem.node { strong { (node) ": " } } (prose(&problem.what)) }
-                } }
-            }
-        }
-    }
 }
 
 fn traffic(activity: &Activity) -> Markup {
