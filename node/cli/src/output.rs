@@ -1,12 +1,22 @@
 //! Standard output, which tests can capture.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 
 use node_common::human::printable_json;
 use serde::Serialize;
 
 pub(crate) fn json_line<T: Serialize>(value: &T) -> serde_json::Result<String> {
     Ok(printable_json(&serde_json::to_string(value)?))
+}
+
+/// Whether the lines go to a terminal.
+pub(crate) fn is_terminal() -> bool {
+    #[cfg(feature = "testing")]
+    if let Some(output) = CAPTURED.take() {
+        CAPTURED.set(Some(output));
+        return false;
+    }
+    io::stdout().is_terminal()
 }
 
 /// Writes a line to standard output.

@@ -20,6 +20,7 @@ fn clock_offset(millis: i64) -> String {
     format!("{sign}{}", span(millis.unsigned_abs()))
 }
 
+/// The status without its problems.
 pub(crate) fn status(status: &ClusterStatus, details: &str) -> String {
     let leader = status.leader.as_deref().unwrap_or("none");
     let backup = status
@@ -50,15 +51,6 @@ pub(crate) fn status(status: &ClusterStatus, details: &str) -> String {
         }
     }
     out.push('\n');
-    match status.problems.as_slice() {
-        [] => out.push_str("no problems found"),
-        problems => {
-            for problem in problems {
-                let whose = problem.node.as_deref().unwrap_or("cluster");
-                let _ = writeln!(out, "! {whose}: {}", problem.what);
-            }
-        }
-    }
     out
 }
 
@@ -120,7 +112,7 @@ pub(crate) fn tokens(tokens: &[Token]) -> String {
     text(&table)
 }
 
-fn role(role: Role) -> &'static str {
+pub(crate) fn role(role: Role) -> &'static str {
     match role {
         Role::Unknown => UNKNOWN,
         Role::Leader => "leader",

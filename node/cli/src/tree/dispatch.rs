@@ -27,15 +27,15 @@ pub(crate) async fn execute(transport: &Transport, arguments: AdminArgs) -> Resu
     let command = AdminCommand::from(arguments.command);
     let handles_expiry = matches!(
         command,
-        AdminCommand::Status | AdminCommand::Cluster(ClusterCommand::RenewCertificate { .. })
+        AdminCommand::Status { .. } | AdminCommand::Cluster(ClusterCommand::RenewCertificate { .. })
     );
     if !handles_expiry && let Some(warning) = transport.expiry_warning() {
         eprintln!("holdfast: warning: {warning}");
     }
     let open = || transport.open();
     match command {
-        AdminCommand::Status => {
-            return status::status(&mut open().await?, transport.expiry_warning(), form).await;
+        AdminCommand::Status { verbose } => {
+            return status::status(&mut open().await?, transport.expiry_warning(), verbose, form).await;
         }
         AdminCommand::Cluster(command) => command.run(&arguments.node, transport, timeout, form).await?,
         AdminCommand::Backends(command) => command.at(&mut open().await?, timeout, form).await?,

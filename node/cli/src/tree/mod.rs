@@ -36,7 +36,11 @@ pub(crate) enum AnySpelling {
 #[derive(Subcommand)]
 pub(crate) enum AdminCommand {
     /// Show cluster health, node status and open problems.
-    Status,
+    Status {
+        /// Print all tables and details. This is the default unless the output is a terminal.
+        #[arg(long)]
+        verbose: bool,
+    },
     /// Manage nodes, settings, upgrades, sites and admin connections, and trace requests.
     #[command(subcommand)]
     Cluster(ClusterCommand),

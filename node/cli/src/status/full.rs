@@ -1,78 +1,42 @@
-//! `holdfast admin status`.
+//! The full status, for pipes and `--verbose`. Scripts read its lines.
 
-use std::process::ExitCode;
+use api_admin::port::ClusterStatus;
+use api_admin::proto::{Health, NodeLink};
+use node_common::findings::{Code, sentences};
 
-use api_admin::AdminClient;
-use api_admin::port::{ClusterStatus, Problem};
-use api_admin::proto::cluster_client::ClusterClient;
-use api_admin::proto::{GetHealthRequest, Health, NodeLink};
-use node_common::human::{day, printable};
-use serde::Serialize;
-
+use super::{findings, survival};
+use crate::show;
 use crate::table::{bytes, table, text};
-use crate::{AdminError, FAILED, OutputFormat, UNAVAILABLE, show};
 
-#[derive(Serialize)]
-struct Report {
-    #[serde(flatten)]
-    status: ClusterStatus,
-    /// `None` from a node of an earlier release.
-    health: Option<Health>,
-}
+/// The notes that are printed beside their figures. All others precede the problems.
+const IN_PLACE: &[Code] = &[
+    Code::QuorumInOneZone,
+    Code::SingleReplica,
+    Code::KeyDestructionPending,
+    Code::ExpiryClockLagging,
+    Code::BudgetForecast,
+    Code::RestoreWindowShortened,
+    Code::BackupDelayed,
+    Code::HistoryShortened,
+    Code::KitMissing,
+];
 
-/// `own_problem` concerns the caller's certificate, which only this side knows.
-pub(crate) async fn status(
-    node: &mut AdminClient,
-    own_problem: Option<String>,
-    form: OutputFormat,
-) -> Result<ExitCode, AdminError> {
-    let mut cluster = ClusterClient::new(node.channel());
-    let (status, health) = tokio::join!(node.status(), cluster.get_health(GetHealthRequest::default()));
-    let mut report = Report {
-        status: status?,
-        health: health.ok().map(tonic::Response::into_inner),
-    };
-    report
-        .status
-        .problems
-        .extend(own_problem.map(|what| Problem { node: None, what }));
-    form.write(&report, |Report { status, health }| match health {
+pub(super) fn render(status: &ClusterStatus, health: Option<&Health>) -> String {
+    let body = match health {
         Some(health) => format!("{}\n{}", headline(health), show::status(status, &details(health))),
         None => show::status(status, ""),
-    })?;
-    Ok(ExitCode::from(
-        match (&report.status.leader, report.status.problems.is_empty()) {
-            (None, _) => UNAVAILABLE,
-            (Some(_), false) => FAILED,
-            (Some(_), true) => 0,
-        },
-    ))
+    };
+    let assessment = health.and_then(|health| health.assessment.as_ref());
+    body + &findings(status, assessment, IN_PLACE)
 }
 
 fn headline(health: &Health) -> String {
-    let Some((nodes, backends)) = health
-        .survivable_node_failures
-        .zip(health.survivable_backend_failures)
-    else {
-        return "survivable failures are unknown".to_owned();
-    };
-    if health.unreadable_blobs > 0 {
-        return "some objects cannot be read now".to_owned();
-    }
-    let failures = |count: u32, kind| format!("{count} {kind} failure{}", if count == 1 { "" } else { "s" });
-    let mut line = format!(
-        "can survive {} or {} now",
-        failures(nodes, "node"),
-        failures(backends, "backend")
-    );
-    if let Some(zones) = health.survivable_zone_failures {
-        line += &format!(", or {}", failures(zones, "zone"));
-    }
+    let mut line = survival(health);
     if let Some(zone) = &health.quorum_zone {
-        line += &format!("\nwithout zone {zone} there is no quorum; spread the voters over three zones");
+        line += &format!("\n{}", sentences::quorum_in_one_zone(zone));
     }
-    if health.replication_factor == 1 && health.blobs_awaiting_offsite.is_none() {
-        line.push_str("\neach object has one replica; with a second backend, set replication.factor to 2");
+    if health.has_single_replica() {
+        line += &format!("\n{}", sentences::single_replica());
     }
     line
 }
@@ -103,10 +67,7 @@ fn history(health: &Health) -> String {
         ),
     };
     if health.shortened_histories > 0 {
-        out += &format!(
-            "buckets whose history was shortened for lack of space: {}; see `holdfast admin buckets history show`\n",
-            health.shortened_histories
-        );
+        out += &format!("{}\n", sentences::history_shortened(health.shortened_histories));
     }
     out
 }
@@ -145,29 +106,23 @@ fn spaces(health: &Health) -> String {
 
 fn details(health: &Health) -> String {
     let mut out = String::new();
+    if let Some(assessment) = &health.assessment {
+        out += &format!("\n{}\n", assessment.summary.join("\n"));
+    }
     for pending in &health.key_destructions {
-        let key = &pending.key;
-        let due = node_common::human::moment(pending.due_ms);
-        out += &format!(
-            "\nnamed key {key} will be destroyed at {due}; `holdfast admin keys named cancel {key}` keeps it\n"
-        );
+        out += &format!("\n{}\n", sentences::key_destruction(&pending.key, pending.due_ms));
     }
     if let Some(lag) = health.expiry_lag_ms {
-        out += &format!(
-            "\nthe expiry clock is {} behind, so data and keys expire late until it has caught up; if the nodes' \
-             clocks are right, `holdfast admin cluster confirm-time` ends the wait\n",
-            node_common::human::span(lag)
-        );
+        out += &format!("\n{}\n", sentences::expiry_lag(lag));
     }
     for forecast in &health.budget_forecasts {
-        out += &format!(
-            "\nat this month's rate, the {} budget of backend {} runs out on {}, and resets on {}; see \
-             `holdfast admin backends usage`\n",
-            printable(&forecast.budget),
-            forecast.backend,
-            day(forecast.exhausted_ms),
-            day(forecast.reset_ms)
+        let note = sentences::budget_forecast(
+            &forecast.backend,
+            &forecast.budget,
+            forecast.exhausted_ms,
+            forecast.reset_ms,
         );
+        out += &format!("\n{note}\n");
     }
     if !health.disks.is_empty() {
         let mut disks = table(&[
@@ -202,28 +157,22 @@ fn details(health: &Health) -> String {
         None => {}
     }
     if let Some(span) = &health.restorable {
-        // Rounded up, so that `--until` with the time as printed is inside the span.
-        let time = |millis: u64| {
-            jiff::Timestamp::from_second(millis.div_ceil(1000).cast_signed()).unwrap_or_default()
-        };
         out += &format!(
             "\nrestorable from {} to {}\n",
-            time(span.since_ms),
-            time(span.until_ms)
+            sentences::restore_time(span.since_ms),
+            sentences::restore_time(span.until_ms)
         );
         if let Some(reason) = &span.shortened_because {
-            out += &format!("that is less than backup.restore_window, because {reason}\n");
+            let code = Code::RestoreWindowShortened.name();
+            out += &format!("that is less than backup.restore_window, because {reason} [{code}]\n");
         }
         if let Some(next) = span.delayed_until_ms {
-            out += &format!(
-                "a request budget delays its backend's next backup until {}\n",
-                time(next)
-            );
+            out += &format!("{}\n", sentences::backup_delayed(next));
         }
     }
     out += &history(health);
     if health.recovery_kit == "missing" {
-        out.push_str("\nno recovery kit yet; write one with `holdfast admin backups recovery-kit FILE`\n");
+        out += &format!("\n{}\n", sentences::kit_missing());
     }
     out
 }

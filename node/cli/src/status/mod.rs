@@ -1,0 +1,196 @@
+//! `holdfast admin status`.
+
+mod full;
+mod short;
+
+use std::process::ExitCode;
+
+use api_admin::AdminClient;
+use api_admin::port::{ClusterStatus, Problem};
+use api_admin::proto::cluster_client::ClusterClient;
+use api_admin::proto::{Assessment, GetHealthRequest, Health, StatusFinding};
+use node_common::findings::{Code, sentences};
+use serde::Serialize;
+
+use crate::{AdminError, FAILED, OutputFormat, UNAVAILABLE, output};
+
+#[derive(Serialize)]
+struct Report {
+    #[serde(flatten)]
+    status: ClusterStatus,
+    /// `None` from a halted node, or one of an earlier release.
+    health: Option<Health>,
+}
+
+/// `own_problem` concerns the caller's certificate, which only this side knows.
+pub(crate) async fn status(
+    node: &mut AdminClient,
+    own_problem: Option<String>,
+    is_verbose: bool,
+    form: OutputFormat,
+) -> Result<ExitCode, AdminError> {
+    let mut cluster = ClusterClient::new(node.channel());
+    let (status, health) = tokio::join!(node.status(), cluster.get_health(GetHealthRequest::default()));
+    let report = Report::new(status?, health.ok().map(tonic::Response::into_inner), own_problem);
+    let is_short = !is_verbose && output::is_terminal();
+    form.write(&report, |report| report.text(is_short))?;
+    Ok(ExitCode::from(report.exit_code()))
+}
+
+impl Report {
+    fn new(mut status: ClusterStatus, mut health: Option<Health>, own_problem: Option<String>) -> Self {
+        if let Some(assessment) = health.as_mut().and_then(|health| health.assessment.as_mut()) {
+            if let Some(what) = own_problem {
+                let end = assessment.findings.partition_point(StatusFinding::is_problem);
+                assessment
+                    .findings
+                    .insert(end, finding(Code::AdminCertificateExpiring, what));
+            }
+            // The two responses are from different moments, so the verdict must come from the one with the headline.
+            status.problems = assessment.problems();
+            status.leader.clone_from(&assessment.leader);
+        } else {
+            status
+                .problems
+                .extend(own_problem.map(|what| Problem { node: None, what }));
+        }
+        Self { status, health }
+    }
+
+    fn text(&self, is_short: bool) -> String {
+        if is_short
+            && let Some(health) = &self.health
+            && let Some(assessment) = &health.assessment
+        {
+            return short::render(&self.status, health, assessment);
+        }
+        full::render(&self.status, self.health.as_ref())
+    }
+
+    fn exit_code(&self) -> u8 {
+        match (&self.status.leader, self.status.problems.is_empty()) {
+            (None, _) => UNAVAILABLE,
+            (Some(_), false) => FAILED,
+            (Some(_), true) => 0,
+        }
+    }
+}
+
+fn finding(code: Code, what: String) -> StatusFinding {
+    let mut finding = StatusFinding::default();
+    finding.code = code.name().to_owned();
+    finding.severity = code.severity().name().to_owned();
+    finding.remedy = code.remedy().to_owned();
+    finding.what = what;
+    finding
+}
+
+fn survival(health: &Health) -> String {
+    sentences::survival(
+        health.survivable_node_failures,
+        health.survivable_backend_failures,
+        health.survivable_zone_failures,
+        health.unreadable_blobs,
+    )
+}
+
+/// The end of both forms: the notes that are not `printed` yet, then the problems, on one line each.
+fn findings(status: &ClusterStatus, assessment: Option<&Assessment>, printed: &[Code]) -> String {
+    let problem = |node: Option<&str>, what: &str| format!("! {}: {what}", node.unwrap_or("cluster"));
+    let mut notes = Vec::new();
+    let mut problems = Vec::new();
+    if let Some(assessment) = assessment {
+        for found in &assessment.findings {
+            let text = format!("{} [{}]", found.what, found.code);
+            if found.is_problem() {
+                problems.push(problem(found.node.as_deref(), &text));
+            } else if let Some(node) = &found.node {
+                notes.push(format!("{node}: {text}"));
+            } else if printed.iter().all(|code| code.name() != found.code) {
+                notes.push(text);
+            }
+        }
+    } else {
+        for found in &status.problems {
+            problems.push(problem(found.node.as_deref(), &found.what));
+        }
+    }
+    if problems.is_empty() {
+        notes.push("no problems found".to_owned());
+    }
+    let lines = notes.into_iter().chain(problems);
+    Vec::from_iter(lines.map(|line| line.replace('\n', " "))).join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use api_admin::port::NodeStatus;
+    use api_admin::proto::BackendSpace;
+
+    use super::*;
+
+    /// Three nodes with a disk each, and no recovery kit. The other response has an outdated problem.
+    fn three_nodes(mut findings: Vec<StatusFinding>) -> Report {
+        let mut status = ClusterStatus::default();
+        status.problems.push(Problem::default());
+        let mut health = Health::default();
+        for name in ["a", "b", "c"] {
+            status.nodes.push(NodeStatus {
+                name: name.to_owned(),
+                reachable: true,
+                ..NodeStatus::default()
+            });
+            let mut space = BackendSpace::default();
+            space.node = Some(name.to_owned());
+            space.free_bytes = Some(14 << 30);
+            health.spaces.push(space);
+        }
+        health.survivable_node_failures = Some(1);
+        health.survivable_backend_failures = Some(1);
+        health.recovery_kit = "missing".to_owned();
+        findings.push(finding(Code::KitMissing, sentences::kit_missing().what));
+        let assessment = health.assessment.get_or_insert_default();
+        assessment.leader = Some("a".to_owned());
+        assessment.summary = vec!["what fits".to_owned(), "what protects".to_owned()];
+        assessment.findings = findings;
+        Report::new(status, Some(health), None)
+    }
+
+    #[test]
+    fn a_healthy_status_fits_in_15_lines() {
+        let text = three_nodes(Vec::new()).text(true);
+        assert!(text.lines().count() <= 15, "{text}");
+        assert!(text.contains("what fits\nwhat protects\n"), "{text}");
+        assert_eq!(text.matches("14 GiB").count(), 3, "{text}");
+    }
+
+    #[test]
+    fn both_forms_show_each_finding_once_and_only_problems_fail() {
+        for (code, exit_code, ending) in [
+            (Code::ProtectionOff, 0, "\nno problems found"),
+            (Code::DiskFull, FAILED, "\n! cluster: two lines [disk-full]"),
+        ] {
+            let report = three_nodes(vec![finding(code, "two\nlines".to_owned())]);
+            assert_eq!(report.exit_code(), exit_code);
+            for text in [report.text(true), report.text(false)] {
+                assert!(text.starts_with("can survive 1 node failure or 1 backend failure now\n"));
+                assert!(text.ends_with(ending), "{text}");
+                for once in ["\nleader a,", "[kit-missing]", code.name()] {
+                    assert_eq!(text.matches(once).count(), 1, "{text}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn an_earlier_release_gets_the_full_form_without_codes() {
+        let report = Report::new(
+            ClusterStatus::default(),
+            Some(Health::default()),
+            Some("late".into()),
+        );
+        assert_eq!(report.text(true), report.text(false));
+        assert!(report.text(true).ends_with("\n! cluster: late"));
+        assert_eq!(report.exit_code(), UNAVAILABLE);
+    }
+}
