@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use http::header::{CONTENT_TYPE, HOST};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use http::request::Parts;
 
 use super::ErrorCode;
@@ -35,6 +35,12 @@ pub(super) fn explain(parts: &Parts, error: S3Error, has_domain: bool) -> S3Erro
                 "A proxy has changed the signed Host header. It must pass it on unchanged, with its port.",
             )
         }
+        ErrorCode::SignatureDoesNotMatch if let Some(name) = header_changed_by_proxy(parts) => {
+            error.with_hint(&format!(
+                "If the secret key is right, a proxy may have changed the signed header {name}. Make the proxy pass it \
+                 on unchanged, or the client leave it unsigned."
+            ))
+        }
         ErrorCode::NotImplemented | ErrorCode::MethodNotAllowed
             if path == "/" && !has_domain && first_label(parts).is_some() =>
         {
@@ -42,6 +48,25 @@ pub(super) fn explain(parts: &Parts, error: S3Error, has_domain: bool) -> S3Erro
         }
         _ => error,
     }
+}
+
+/// A signed header that proxies often replace, if the request has passed one.
+fn header_changed_by_proxy(parts: &Parts) -> Option<&'static str> {
+    let is_proxied = ["x-forwarded-for", "x-real-ip", "forwarded", "via"]
+        .into_iter()
+        .any(|name| parts.headers.contains_key(name));
+    if !is_proxied {
+        return None;
+    }
+    let signature = match parts.headers.get(AUTHORIZATION) {
+        Some(header) => header.to_str().ok()?,
+        None => parts.uri.query()?,
+    };
+    let (_, rest) = signature.split_once("SignedHeaders=")?;
+    let list = rest.split([',', '&']).next()?.replace("%3B", ";");
+    ["accept-encoding", "connection", "user-agent", "x-forwarded-for"]
+        .into_iter()
+        .find(|name| list.split(';').any(|signed| signed == *name))
 }
 
 fn first_label(parts: &Parts) -> Option<BucketName> {

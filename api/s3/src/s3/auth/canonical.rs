@@ -162,6 +162,11 @@ impl CanonicalRequest<'_> {
             write_folded(sink, name, value.as_bytes());
             separator = b",";
         }
+        if separator.is_empty()
+            && let Some(value) = self.query.amz_header(name)
+        {
+            write_folded(sink, name, value.as_bytes());
+        }
     }
 }
 
@@ -182,9 +187,11 @@ fn write_folded(sink: &mut impl Sink, name: &str, value: &[u8]) {
 }
 
 /// Checks the list of signed headers against the headers that are there: lower case, strictly
-/// ascending, all present, `host` among them, and no `x-amz-*` header left out.
+/// ascending, all present, `host` among them, and no `x-amz-*` header left out. A presigned request may have an
+/// `x-amz-*` header in its query instead, which is signed too and has the same effect.
 pub(super) fn check_signed_headers(
     parts: &Parts,
+    presigned: Option<&Query<'_>>,
     list: &str,
     malformed: &'static str,
     describe: fn(&'static str) -> AuthError,
@@ -202,6 +209,9 @@ pub(super) fn check_signed_headers(
             continue;
         }
         if !parts.headers.contains_key(name) {
+            if presigned.is_some_and(|query| query.amz_header(name).is_some()) {
+                continue;
+            }
             return Err(AuthError::SignedHeaderAbsent(name.into()));
         }
         amz_signed += usize::from(name.starts_with("x-amz-"));

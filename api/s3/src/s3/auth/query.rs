@@ -67,6 +67,18 @@ impl<'r> Query<'r> {
         &self.parameters
     }
 
+    /// The decoded value of the parameter that stands for an `x-amz-*` header.
+    pub(super) fn amz_header(&self, name: &str) -> Option<Cow<'r, str>> {
+        if !name.starts_with("x-amz-") {
+            return None;
+        }
+        let index = self
+            .parameters
+            .binary_search_by(|given| (*given.name).cmp(name))
+            .ok()?;
+        decode(&self.parameters.get(index)?.value)
+    }
+
     /// Which signature, if any, the query is part of.
     pub(super) fn signed(&self) -> SignedQuery {
         let holds = |names: &[&str]| {

@@ -296,7 +296,13 @@ fn signed_by_header<'r>(
         payload: String::from_utf8_lossy(payload),
     };
     let not_a_list = "the SignedHeaders field is not a sorted list of lower-case names";
-    check_signed_headers(parts, signed_headers, not_a_list, AuthError::HeaderMalformed)?;
+    check_signed_headers(
+        parts,
+        None,
+        signed_headers,
+        not_a_list,
+        AuthError::HeaderMalformed,
+    )?;
     let signature = Cow::Borrowed(signature);
     let signed = SignedRequest {
         hash: canonical.hash(),
@@ -341,6 +347,7 @@ fn presigned<'r>(
     let declared = DeclaredPayload::parse(payload.as_bytes())?.whole()?;
     check_signed_headers(
         parts,
+        Some(&query),
         &signed_headers,
         "X-Amz-SignedHeaders must be a sorted list of lower-case names",
         AuthError::QueryMalformed,

@@ -46,6 +46,7 @@ impl<'r> StsSignature<'r> {
         let not_a_list = "the SignedHeaders field is not a sorted list of lower-case names";
         check_signed_headers(
             parts,
+            None,
             authorization.signed_headers,
             not_a_list,
             AuthError::HeaderMalformed,

@@ -40,9 +40,11 @@ pub(crate) fn part_list(list: &PartListEcho<'_>, page: &PartPage, class: Option<
         xml.text("StorageClass", class.unwrap_or("STANDARD"));
         checksum_kind(xml, page.checksum);
         xml.number("PartNumberMarker", list.after);
-        if let Some(last) = page.parts.last().filter(|_| page.truncated) {
-            xml.number("NextPartNumberMarker", last.number.get());
-        }
+        // minio-java requires this element on the last page too.
+        xml.number(
+            "NextPartNumberMarker",
+            page.parts.last().map_or(0, |last| last.number.get()),
+        );
         xml.number("MaxParts", list.max_parts);
         xml.number("IsTruncated", page.truncated);
         for part in &page.parts {

@@ -193,3 +193,40 @@ async fn a_form_stores_what_its_policy_allows() {
     }
     assert_eq!(Ask::get("/books/up/a").ask(&house).await.body, "x".repeat(large));
 }
+
+#[tokio::test]
+async fn a_link_may_carry_a_signed_header_in_its_query() {
+    let house = House::with_books();
+    for (target, status) in [
+        ("/books/a?x-amz-meta-app=a%20b", 200),
+        ("/books/a?x-amz-meta-app=other", 403),
+    ] {
+        let mut link = Ask::put(target, "text")
+            .header("x-amz-meta-app", "a b")
+            .presign(ALICE, "60");
+        link.headers_mut().remove("x-amz-meta-app");
+        send(&house.service, link).await.expect(status);
+    }
+    let stored = Ask::head("/books/a").ask(&house).await;
+    assert_eq!(stored.header("x-amz-meta-app"), Some("a b"));
+}
+
+#[tokio::test]
+async fn a_header_that_a_proxy_replaced_is_named() {
+    let house = House::with_books();
+    let mut request = Ask::get("/books")
+        .header("accept-encoding", "identity")
+        .sign(ALICE)
+        .request;
+    for (name, value) in [("accept-encoding", "gzip"), ("via", "1.1 proxy")] {
+        request
+            .headers_mut()
+            .insert(name, http::HeaderValue::from_static(value));
+    }
+    let refusal = send(&house.service, request).await.expect(403);
+    assert!(
+        refusal
+            .text()
+            .contains("changed the signed header accept-encoding")
+    );
+}

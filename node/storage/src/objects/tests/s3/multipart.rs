@@ -315,6 +315,7 @@ async fn parts_and_uploads_are_listed_in_pages() {
         .ask(&house)
         .await
         .expect(200);
+    assert_eq!(values(page.text(), "NextPartNumberMarker"), ["5"]);
     assert_eq!(
         (
             values(page.text(), "PartNumber"),
