@@ -2,6 +2,7 @@
 
 use api_admin::port::Error;
 use api_admin::proto::{Entity, EntityGrant, EntityName, EntityText};
+use api_s3::documents::{Policy, SessionPolicy};
 use node_config::OidcSettings;
 use node_identity::grants::teams::check_cost;
 use raft::{Clock, SystemClock};
@@ -21,6 +22,7 @@ pub(crate) struct EntityState {
     pub(crate) all: teams::Entities,
     oidc: OidcSettings,
     revision: u64,
+    has_level_9: bool,
 }
 
 impl AdminService {
@@ -38,6 +40,7 @@ impl AdminService {
                 all,
                 oidc: settings.oidc.clone(),
                 revision: teams::revision(tables).map_err(fault)?,
+                has_level_9: queries::has_feature(tables, Feature::ClientCompatibility).map_err(fault)?,
             })
         });
         state.await
@@ -104,6 +107,10 @@ impl EntityState {
             EntityKind::Policy => (1_500, 5),
         };
         check_name(&key.name)?;
+        // A node that cannot parse a policy denies everything to its holders.
+        if !self.has_level_9 && new.documents.iter().any(needs_level_9) {
+            return Err(Error::Refused(Policy::NEEDS_LEVEL_9.to_owned()));
+        }
         let old = self.all.insert(key.clone(), new.clone());
         if old.is_none() && self.keys_of(key.kind).count() > max_entities {
             return Err(over_limit(max_entities, "of this kind"));
@@ -178,6 +185,10 @@ impl EntityState {
         }
         Ok(entity)
     }
+}
+
+fn needs_level_9(document: &NamedText) -> bool {
+    SessionPolicy::parse_identity(&document.text).is_ok_and(|parsed| parsed.as_policy().needs_level_9())
 }
 
 fn describe_text(record: NamedText) -> EntityText {

@@ -280,6 +280,15 @@ impl Condition {
         names_user || self.values.iter().any(|value| has_variable(value))
     }
 
+    /// Its values for `aws:userid` that have the form of the IAM API's ids. AWS's examples append `:*` to those.
+    pub(super) fn iam_user_ids(&self) -> impl Iterator<Item = &str> {
+        let is_on_id = self.key == Key::UserId;
+        self.values
+            .iter()
+            .map(|value| value.trim_end_matches(":*"))
+            .filter(move |id| is_on_id && id.len() == 20 && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    }
+
     /// The names of which the caller must have one.
     pub(super) fn required_users(&self) -> &[String] {
         if self.key != Key::SourceIp && self.confines() {

@@ -38,6 +38,8 @@ pub struct NotificationRule {
     pub sends_minio_fields: bool,
     /// Likewise for the content type and user metadata.
     pub sends_metadata: bool,
+    /// Likewise for the `s3:` at the start of `eventName`.
+    pub sends_minio_name: bool,
 }
 
 impl NotificationRules {
@@ -95,6 +97,7 @@ impl NotificationRules {
         for rule in &mut self.rules {
             rule.sends_minio_fields = false;
             rule.sends_metadata = false;
+            rule.sends_minio_name = false;
         }
         self.to_xml()
     }

@@ -37,7 +37,15 @@ fn events_in(message: &Value) -> Vec<Event> {
     let parse = |record: &Value| {
         assert_eq!(record["s3"]["bucket"]["name"], "bucket");
         let object = &record["s3"]["object"];
-        let change = match record["eventName"].as_str() {
+        let prefix = if message["EventName"].is_string() {
+            "s3:"
+        } else {
+            ""
+        };
+        let change = match record["eventName"]
+            .as_str()
+            .and_then(|name| name.strip_prefix(prefix))
+        {
             Some("ObjectCreated:Put") => Change::Put(object["size"].as_u64().unwrap() as usize),
             Some("ObjectRemoved:Delete") => Change::Delete,
             _ => panic!("unexpected event: {record}"),

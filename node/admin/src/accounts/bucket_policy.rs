@@ -14,6 +14,7 @@ pub(crate) struct PolicyReview {
     pub(crate) has_level_6: bool,
     pub(crate) has_history: bool,
     pub(crate) has_teams: bool,
+    pub(crate) has_level_9: bool,
 }
 
 impl PolicyReview {
@@ -22,6 +23,9 @@ impl PolicyReview {
         policy
             .review(|name| self.users.contains(name))
             .map_err(|error| error.message)?;
+        if policy.needs_level_9() && !self.has_level_9 {
+            return Err(Policy::NEEDS_LEVEL_9.to_owned());
+        }
         if policy.needs_level_8() && !self.has_teams {
             return Err(Policy::NEEDS_LEVEL_8.to_owned());
         }
@@ -138,6 +142,7 @@ mod tests {
             has_level_6: true,
             has_history: true,
             has_teams: false,
+            has_level_9: false,
         };
         assert_eq!(review.check(&text, "own").unwrap_err(), Policy::NEEDS_LEVEL_8);
         review.has_teams = true;

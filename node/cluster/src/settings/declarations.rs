@@ -65,6 +65,11 @@ fn conflict(view: &View, bucket: &DeclaredBucket, users: Option<&Grants>) -> Res
         .iter()
         .find(|document| users.is_some() && document.kind == DocumentKind::Policy)
         .and_then(|document| Policy::parse(&document.text, bucket.name.as_str()).ok());
+    if policy.as_ref().is_some_and(Policy::needs_level_9)
+        && !queries::has_feature(view, Feature::ClientCompatibility)?
+    {
+        return Ok(Some(Policy::NEEDS_LEVEL_9.to_owned()));
+    }
     if policy.as_ref().is_some_and(Policy::needs_level_8) && !queries::has_feature(view, Feature::Teams)? {
         return Ok(Some(Policy::NEEDS_LEVEL_8.to_owned()));
     }

@@ -118,3 +118,29 @@ async fn declared_policies_and_role_groups_need_level_8() {
         node.world.shutdown().await;
     }
 }
+
+#[tokio::test]
+async fn unknown_actions_need_level_9() {
+    for level in [8, 9] {
+        let node = Box::pin(node_at(level)).await;
+        let mut policy =
+            json!({"Statement": {"Effect": "Allow", "Action": "s3:HeadBucket", "Resource": "*"}});
+        let response = node
+            .sts(PARENT, &format!("Action=AssumeRole&Policy={policy}"))
+            .await;
+        assert_eq!(response.contains("<SessionToken>"), level == 9, "{response}");
+
+        policy["Statement"]["Principal"] = json!("*");
+        let text = policy.to_string();
+        let target = "/bucket?policy=";
+        let mut sent = headers(&[("host", "node"), ("content-type", "application/json")]);
+        PARENT
+            .signer("s3")
+            .sign("PUT", target, &mut sent, &sha256_hex(text.as_bytes()));
+        let response = node.send("PUT", target, sent, &text).await;
+        assert_eq!(response.contains("feature level 9"), level == 8, "{response}");
+        assert_eq!(response.is_empty(), level == 9, "{response}");
+        drop(node.service);
+        node.world.shutdown().await;
+    }
+}

@@ -93,6 +93,9 @@ fn policy(
         policy.review(|_| true)?;
         Ok(policy)
     });
+    for warning in reviewed.iter().flat_map(|policy| policy.warnings(|_| true)) {
+        findings.warning(key.path(), warning);
+    }
     match reviewed {
         Err(invalid) => findings.problem(key.path(), invalid.message),
         // Not an error, so that nothing delays blocking public access.

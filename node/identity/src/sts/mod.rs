@@ -44,10 +44,15 @@ impl Sts {
 
     /// Every node must be able to parse the policy in a token.
     fn check_syntax_level(&self, policy: Option<&str>) -> Result<(), StsError> {
-        let parsed = policy.and_then(|text| SessionPolicy::parse(text).ok());
-        if parsed.is_some_and(|parsed| parsed.as_policy().needs_level_8())
-            && !queries::has_feature(&self.gateway.parts.metadata.local(), Feature::Teams).unwrap_or(false)
-        {
+        let Some(parsed) = policy.and_then(|text| SessionPolicy::parse(text).ok()) else {
+            return Ok(());
+        };
+        let view = self.gateway.parts.metadata.local();
+        let lacks = |feature: Feature| !queries::has_feature(&view, feature).unwrap_or(false);
+        if parsed.as_policy().needs_level_9() && lacks(Feature::ClientCompatibility) {
+            return Err(StsError::NotEnabled(Policy::NEEDS_LEVEL_9.to_owned()));
+        }
+        if parsed.as_policy().needs_level_8() && lacks(Feature::Teams) {
             return Err(StsError::NotEnabled(Policy::NEEDS_LEVEL_8.to_owned()));
         }
         Ok(())

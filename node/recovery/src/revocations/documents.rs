@@ -159,7 +159,9 @@ impl Comparison<'_> {
             && let Ok(policy) = Policy::parse(&text, name.as_str())
         {
             // Every release that may run at the restored level must be able to parse it.
-            if policy.needs_level_8() {
+            if policy.needs_level_9() {
+                self.draft.enable(Feature::ClientCompatibility)?;
+            } else if policy.needs_level_8() {
                 self.draft.enable(Feature::Teams)?;
             } else if policy.needs_level_7() {
                 self.draft.enable(Feature::History)?;

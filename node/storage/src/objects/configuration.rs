@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use api_s3::documents::PolicyChange;
 use api_s3::documents::{BucketDocuments, Permission, PublicAccessBlock, acl_document, tags_document};
+use api_s3::documents::{Policy, PolicyChange};
 use api_s3::port::{BucketChange, BucketName, BucketSettings, Caller, Error, Resource, Versioning};
 use api_s3::s3::ErrorCode;
 use node_common::audit;
@@ -340,6 +340,9 @@ impl Gateway {
         }
         let users = self.policy();
         change.review(name, old.policy.as_ref(), policy, |user| users.has_user(user))?;
+        if policy.needs_level_9() && !has_feature(view, Feature::ClientCompatibility).await? {
+            return Err(Error::refused(ErrorCode::MalformedPolicy, Policy::NEEDS_LEVEL_9));
+        }
         if policy.needs_level_8() && !has_feature(view, Feature::Teams).await? {
             return Err(not_finalized());
         }
@@ -348,6 +351,10 @@ impl Gateway {
         }
         if policy.needs_level_6() && !has_feature(view, Feature::Tenants).await? {
             return Err(not_finalized());
+        }
+        // An S3 response has no place for a warning.
+        if let Some(why) = policy.warnings(|user| users.has_user(user)).first() {
+            tracing::warn!(bucket = name, %why, "part of a new bucket policy has no effect");
         }
         Ok(())
     }

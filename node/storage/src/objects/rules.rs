@@ -104,14 +104,17 @@ impl Gateway {
         let old = old.unwrap_or_default();
         let granted = self.targets.event_targets(&guarded.bucket.record);
         let has_fields = queries::has_feature(tables, Feature::EventDelivery).map_err(state_fault)?;
+        let has_names = queries::has_feature(tables, Feature::ClientCompatibility).map_err(state_fault)?;
         for rule in &mut new.rules {
             self.require_on_prefix(caller, guarded, LISTS, &rule.prefix)?;
             if let Some(stored) = old.rules.iter().find(|stored| stored.has_effect_of(rule)) {
                 rule.sends_minio_fields = stored.sends_minio_fields;
                 rule.sends_metadata = stored.sends_metadata;
+                rule.sends_minio_name = stored.sends_minio_name;
             } else {
                 rule.check_new_filter()?;
                 rule.sends_minio_fields = has_fields && rule.has_minio_arn();
+                rule.sends_minio_name = has_names && rule.has_minio_arn();
                 rule.sends_metadata = rule.sends_minio_fields
                     && self
                         .require_on_prefix(caller, guarded, HEADS, &rule.prefix)

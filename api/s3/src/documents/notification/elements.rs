@@ -37,6 +37,8 @@ struct Configuration {
     sends_minio_fields: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     sends_metadata: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    sends_minio_name: bool,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -88,6 +90,7 @@ fn read_rule(element: Configuration) -> Result<NotificationRule, Invalid> {
         events: element.event,
         sends_minio_fields: element.sends_minio_fields,
         sends_metadata: element.sends_metadata,
+        sends_minio_name: element.sends_minio_name,
         ..NotificationRule::default()
     };
     for FilterRule { name, value } in element.filter.unwrap_or_default().key.rules {
@@ -138,6 +141,7 @@ fn write_rule(rule: &NotificationRule) -> Configuration {
         event: rule.events.clone(),
         sends_minio_fields: rule.sends_minio_fields,
         sends_metadata: rule.sends_metadata,
+        sends_minio_name: rule.sends_minio_name,
         filter: (!key.rules.is_empty()).then_some(Filter { key }),
     }
 }

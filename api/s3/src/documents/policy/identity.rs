@@ -182,6 +182,32 @@ mod tests {
     }
 
     #[test]
+    fn unknown_actions_pass_only_where_they_grant_nothing() {
+        let text = |effect: &str, element: &str| {
+            json!({"Statement": {"Effect": effect, element: "s3:HeadBucket", "Resource": "*"}}).to_string()
+        };
+        for (effect, element) in [("Deny", "Action"), ("Deny", "NotAction"), ("Allow", "NotAction")] {
+            SessionPolicy::check_identity(&text(effect, element)).unwrap_err();
+        }
+        SessionPolicy::check_identity(&text("Allow", "Action")).unwrap();
+        let policy = SessionPolicy::parse_identity(&text("Allow", "Action"))
+            .unwrap()
+            .policy;
+        assert!(!Permission::with_extensions().any(|permission| policy.may_allow_everyone(permission)));
+        assert!(policy.needs_level_9());
+        assert!(policy.warnings(|_| true)[0].contains("s3:HeadBucket"));
+    }
+
+    #[test]
+    fn an_iam_user_id_is_refused_unless_it_is_a_name() {
+        let condition = json!({"StringLike": {"aws:userid": "0123456789ABCDEF0123"}});
+        let statement = json!({"Effect": "Deny", "Action": "s3:*", "Resource": "*", "Condition": condition});
+        let parsed = SessionPolicy::parse_identity(&json!({"Statement": statement}).to_string()).unwrap();
+        parsed.policy.review(|_| false).unwrap_err();
+        parsed.policy.review(|_| true).unwrap();
+    }
+
+    #[test]
     fn cost_adds_up_across_policies() {
         let policy =
             json!({"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::*a*"}});

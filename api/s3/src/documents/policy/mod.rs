@@ -68,6 +68,10 @@ struct Statement {
     service_actions: Vec<ServiceAction>,
     has_unimplemented_action: bool,
     has_describe_action: bool,
+    /// They grant nothing.
+    unknown_actions: Vec<String>,
+    /// Those of other AWS services.
+    foreign_actions: Vec<String>,
     needs_level_7: bool,
     /// Without the `arn:aws:s3:::`.
     resources: Selector,

@@ -40,6 +40,8 @@ struct Actions {
     service: Vec<ServiceAction>,
     has_unimplemented: bool,
     has_describe: bool,
+    unknown: Vec<String>,
+    foreign: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -206,7 +208,9 @@ static ACTION_NAMES: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
         .collect()
 });
 
-fn selected_actions(actions: &Selector, kind: Kind<'_>) -> Result<Actions, String> {
+/// An unknown action passes only in an Allow's `Action`, where a typo cannot widen access.
+fn selected_actions(actions: &Selector, effect: Effect, kind: Kind<'_>) -> Result<Actions, String> {
+    let mut unknown = Vec::new();
     let mut named: BTreeSet<&str> = BTreeSet::new();
     let mut has_describe = false;
     for action in &actions.items {
@@ -216,10 +220,13 @@ fn selected_actions(actions: &Selector, kind: Kind<'_>) -> Result<Actions, Strin
             .filter(|(_, lowercase)| pattern.matches(lowercase, None))
             .peekable();
         if matching.peek().is_none() && !is_foreign(action, kind) && !is_read_history(action) {
-            if !DESCRIBE_ACTIONS.iter().any(|name| pattern.matches(name, None)) {
+            if DESCRIBE_ACTIONS.iter().any(|name| pattern.matches(name, None)) {
+                has_describe = true;
+            } else if effect == Effect::Allow && !actions.is_negated && action.contains(':') {
+                unknown.push(action.clone());
+            } else {
                 return Err(format!("the action {action} is not supported"));
             }
-            has_describe = true;
         }
         named.extend(matching.map(|(name, _)| *name));
     }
@@ -231,12 +238,15 @@ fn selected_actions(actions: &Selector, kind: Kind<'_>) -> Result<Actions, Strin
     let service = SERVICE_ACTIONS
         .iter()
         .filter(|(name, _)| kind == Kind::Session && selects(name));
+    let mut foreign = actions.items.clone();
+    foreign.retain(|action| is_foreign(action, kind));
     Ok(Actions {
         permissions: permissions.collect(),
         service: service.map(|(_, action)| *action).collect(),
         has_describe,
-        has_unimplemented: UNIMPLEMENTED_ACTIONS.iter().copied().any(selects)
-            || actions.items.iter().any(|action| is_foreign(action, kind)),
+        has_unimplemented: UNIMPLEMENTED_ACTIONS.iter().copied().any(selects) || !foreign.is_empty(),
+        unknown,
+        foreign,
     })
 }
 
@@ -283,7 +293,7 @@ fn statement(raw: RawStatement, kind: Kind<'_>) -> Result<Statement, String> {
         return Err("holdfast:ReadHistory cannot be allowed to \"*\"; name the users".to_owned());
     }
     let names = actions;
-    let mut actions = selected_actions(&names, kind)?;
+    let mut actions = selected_actions(&names, raw.effect, kind)?;
     let mut implied = actions.permissions.clone();
     implied.retain(|permission| {
         let is_literal = |name: &String| name.eq_ignore_ascii_case(permission.name());
@@ -326,6 +336,8 @@ fn statement(raw: RawStatement, kind: Kind<'_>) -> Result<Statement, String> {
         service_actions: actions.service,
         has_unimplemented_action: actions.has_unimplemented || actions.has_describe,
         has_describe_action: actions.has_describe,
+        unknown_actions: actions.unknown,
+        foreign_actions: actions.foreign,
         needs_level_7,
         patterns: resources
             .items

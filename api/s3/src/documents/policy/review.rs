@@ -12,16 +12,57 @@ impl Policy {
     #[doc(hidden)]
     pub const NEEDS_LEVEL_8: &'static str = "`ID`, `s3:Describe*` and the Arn operators require feature level 8; see `holdfast admin cluster upgrade`";
 
+    #[doc(hidden)]
+    pub const NEEDS_LEVEL_9: &'static str = "an unknown action in an Allow requires feature level 9; remove it, or see `holdfast admin cluster upgrade`";
+
     /// Checks a new policy.
     ///
     /// # Errors
     ///
     /// It names an unknown user, or has a [`defect`](Self::defect).
     pub fn review(&self, has_user: impl Fn(&str) -> bool) -> Result<(), Invalid> {
+        self.check_user_ids(&has_user)?;
         let unknown = self.find(|statement| statement.unknown_user(&has_user));
         unknown
             .or_else(|| self.defect(has_user))
             .map_or(Ok(()), |why| malformed(&why))
+    }
+
+    /// Refuses a condition on a `UserId` of the IAM API, which no request has.
+    #[doc(hidden)]
+    pub fn check_user_ids(&self, has_user: impl Fn(&str) -> bool) -> Result<(), Invalid> {
+        let problem = self.find(|statement| {
+            let mut ids = statement.conditions.iter().flat_map(Condition::iam_user_ids);
+            let id = ids.find(|id| !has_user(id))?;
+            Some(format!(
+                "tests aws:userid for the id {id}, but that key has the user's name. Give the name"
+            ))
+        });
+        problem.map_or(Ok(()), |why| malformed(&why))
+    }
+
+    /// Describes the parts of an accepted policy that have no effect.
+    #[doc(hidden)]
+    pub fn warnings(&self, has_user: impl Fn(&str) -> bool) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for (number, statement) in (1..).zip(&self.statements) {
+            let ignored = match statement.effect {
+                Effect::Allow => &statement.unknown_actions,
+                Effect::Deny => &statement.foreign_actions,
+            };
+            if !ignored.is_empty() {
+                let names = Vec::from_iter(ignored.iter().map(|name| shown(name))).join(", ");
+                warnings.push(format!(
+                    "statement {number} names actions that Holdfast does not have; check their spelling: {names}"
+                ));
+            }
+            if !statement.permissions.is_empty()
+                && let Some(why) = statement.why_dead(&has_user)
+            {
+                warnings.push(format!("statement {number} {why}"));
+            }
+        }
+        warnings
     }
 
     /// Describes a Deny that does not protect what it names, or a cost above the limits.
@@ -55,6 +96,14 @@ impl Policy {
             || self.conditions().any(|condition| condition.has_arn_operator)
     }
 
+    /// Whether a node at feature level 8 could not parse it.
+    #[doc(hidden)]
+    pub fn needs_level_9(&self) -> bool {
+        self.statements
+            .iter()
+            .any(|statement| !statement.unknown_actions.is_empty())
+    }
+
     /// Whether it names this user in an Allow, or as an exception from a Deny.
     #[must_use]
     pub fn favors_user(&self, name: &str) -> bool {
@@ -79,7 +128,7 @@ impl Policy {
             || self.conditions().any(|condition| condition.depends_on_user(name))
     }
 
-    fn conditions(&self) -> impl Iterator<Item = &Condition> {
+    pub(super) fn conditions(&self) -> impl Iterator<Item = &Condition> {
         self.statements.iter().flat_map(|statement| &statement.conditions)
     }
 

@@ -60,6 +60,13 @@ impl Policy {
             .collect()
     }
 
+    /// The resources of all statements, without the `arn:aws:s3:::`.
+    pub fn resource_paths(&self) -> impl Iterator<Item = &String> {
+        self.statements
+            .iter()
+            .flat_map(|statement| &statement.resources.items)
+    }
+
     /// The keys that the statements on a permission test.
     pub fn tested_keys(&self, permission: Permission) -> impl Iterator<Item = ConditionKey> {
         let names = move |named: &Permission| [permission, permission.granted_by()].contains(named);

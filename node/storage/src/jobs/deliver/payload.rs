@@ -33,7 +33,11 @@ impl Worker {
         };
         let region = rule.arn.split(':').nth(3);
         let mut record = event_record(bucket, region, &rule.id, number, event);
-        record["eventName"] = name.name().trim_start_matches("s3:").into();
+        record["eventName"] = if rule.sends_minio_name {
+            name.name().into()
+        } else {
+            name.name().trim_start_matches("s3:").into()
+        };
         if rule.sends_metadata {
             self.add_metadata(view, event, &mut record["s3"]["object"])?;
         }

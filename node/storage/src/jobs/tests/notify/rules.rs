@@ -37,6 +37,7 @@ async fn set_rules(world: &World, rules: &[(&str, &str)]) {
         prefix: (*prefix).to_owned(),
         sends_minio_fields: *target == "minio",
         sends_metadata: *target == "minio",
+        sends_minio_name: *target == "minio",
         ..NotificationRule::default()
     });
     let command = Command::PutDocument(Box::new(PutDocument {
@@ -180,6 +181,7 @@ async fn metadata_is_never_that_of_a_later_write() {
     let bodies = receiver.accepted();
     for (body, has_metadata) in [(&bodies[0], false), (&bodies[1], true)] {
         assert_eq!(body["EventName"], "s3:ObjectCreated:Put");
+        assert_eq!(body["Records"][0]["eventName"], body["EventName"]);
         assert_eq!(body["Key"], "bucket/k");
         let object = &body["Records"][0]["s3"]["object"];
         assert_eq!(object["contentType"].is_string(), has_metadata);

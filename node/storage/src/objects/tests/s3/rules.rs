@@ -211,7 +211,7 @@ async fn only_new_rules_of_readers_send_metadata() {
     let stored = || {
         let tables = house.gateway.world().metadata.local();
         let all = queries::documents_of_kind(&tables, DocumentKind::Notification).unwrap();
-        ["SendsMinioFields", "SendsMetadata"].map(|field| all[0].1.text.contains(field))
+        ["SendsMinioFields", "SendsMinioName", "SendsMetadata"].map(|field| all[0].1.text.contains(field))
     };
     let minio = "arn:minio:sqs::hook:webhook";
     let aws = "arn:aws:sqs:::hook";
@@ -224,7 +224,7 @@ async fn only_new_rules_of_readers_send_metadata() {
     ] {
         put(arn, suffix).ask(&house).await.expect(status);
     }
-    assert_eq!(stored(), [false, false]);
+    assert_eq!(stored(), [false, false, false]);
     set_bobs_rights(
         &house,
         &[
@@ -235,9 +235,9 @@ async fn only_new_rules_of_readers_send_metadata() {
     .await;
     put(minio, "a").by(&house, BOB).await.expect(200);
     put(minio, "a").ask(&house).await.expect(200);
-    assert_eq!(stored(), [true, false]);
+    assert_eq!(stored(), [true, true, false]);
     put(minio, "b").ask(&house).await.expect(200);
-    assert_eq!(stored(), [true, true]);
+    assert_eq!(stored(), [true, true, true]);
     let shown = Ask::get("/books?notification").ask(&house).await;
     assert!(!shown.expect(200).text().contains("Sends"));
 }
