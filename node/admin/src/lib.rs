@@ -30,6 +30,7 @@
 )]
 #![doc(hidden)]
 
+mod access_review;
 mod accounts;
 mod administrator;
 mod backend_changes;

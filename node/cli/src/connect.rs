@@ -155,13 +155,33 @@ impl Node {
         Ok(write().map_err(|error| ConnectError::Context(format!("cannot save the context: {error}")))?)
     }
 
+    /// A saved context with the files that this command names.
+    fn over(&self, saved: Self) -> Self {
+        Self {
+            ca: self.ca.clone().or(saved.ca),
+            cert: self.cert.clone().or(saved.cert),
+            private_key: self.private_key.clone().or(saved.private_key),
+            ..saved
+        }
+    }
+
+    fn local(&self, data_dir: PathBuf) -> Transport {
+        if self.ca.is_some() || self.cert.is_some() || self.private_key.is_some() {
+            eprintln!(
+                "holdfast: warning: the local socket has an admin's rights and ignores --ca, --cert and --key; to use \
+                 them, give --addr without --config or --data-dir"
+            );
+        }
+        Transport::Local(data_dir)
+    }
+
     /// Chooses the transport and reads the files that it needs.
     pub(crate) fn way(&self) -> Result<Transport, AdminError> {
         if let Some(path) = &self.data_dir {
-            return Ok(Transport::Local(path.clone()));
+            return Ok(self.local(path.clone()));
         }
         if let Some(file) = &self.config {
-            return Ok(Transport::Local(data_dir(file).map_err(ConnectError::Config)?));
+            return Ok(self.local(data_dir(file).map_err(ConnectError::Config)?));
         }
         if self.addr.is_empty() {
             if let Some(file) = context_file().filter(|file| file.exists()) {
@@ -170,7 +190,7 @@ impl Node {
                     ConnectError::Context(format!("cannot read {}: {error}", file.display()))
                 })?;
                 if !saved.addr.is_empty() {
-                    return saved.way();
+                    return self.over(saved).way();
                 }
             }
             if let Some(path) = crate::container::data_dir(Path::new("/")) {
@@ -180,9 +200,7 @@ impl Node {
             if installed.try_exists().is_ok_and(|exists| !exists) {
                 return Err(AdminError::Usage(WHICH));
             }
-            return Ok(Transport::Local(
-                data_dir(&installed).map_err(ConnectError::Config)?,
-            ));
+            return Ok(self.local(data_dir(&installed).map_err(ConnectError::Config)?));
         }
         let (Some(ca), Some(cert), Some(key)) = (&self.ca, &self.cert, &self.private_key) else {
             return Err(AdminError::Usage(WITHOUT_FILES));
@@ -270,4 +288,20 @@ async fn is_serving(client: &mut AdminClient) -> bool {
                 api_admin::port::Error::Unavailable(_)
             )))
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_override_the_saved_context() {
+        let node = |json: &str| serde_json::from_str::<Node>(json).unwrap();
+        let saved =
+            node(r#"{"addr": ["a:9200"], "ca": "ca.crt", "cert": "admin.crt", "private_key": "admin.key"}"#);
+        let used = node(r#"{"addr": [], "cert": "bob.crt", "private_key": "bob.key"}"#).over(saved);
+        assert_eq!(used.addr, ["a:9200"]);
+        let files = [used.ca, used.cert, used.private_key].map(Option::unwrap);
+        assert_eq!(files, ["ca.crt", "bob.crt", "bob.key"].map(PathBuf::from));
+    }
 }

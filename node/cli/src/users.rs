@@ -298,7 +298,10 @@ impl AccessKeysCommand {
                     description,
                 };
                 let Some((id, secret_file)) = id.zip(secret_file) else {
-                    return form.write(client.create_access_key(request).await?.get_ref(), show_secret);
+                    return form.write(
+                        &warnings::print(client.create_access_key(request).await?),
+                        show_secret,
+                    );
                 };
                 let mut pair = ImportedKey::default();
                 pair.id = id;

@@ -61,6 +61,7 @@ impl Teams for Administrator {
         let seen = Seen::of(&request);
         let change = request.into_inner();
         let key = service.entity_key(&change.kind, &change.name).await?;
+        service.review_rights(&change).await?;
         let _turn = self.entity_changes.lock().await;
         let edited = service.edit_entity(&key, |state| {
             if !change.create {

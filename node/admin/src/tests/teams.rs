@@ -211,3 +211,35 @@ async fn stale_form_deletes_no_user() {
     assert_eq!(admin.delete_user(stale).await.unwrap_err().code(), Code::Aborted);
     assert_eq!(get(&admin, "user", "bob").await.name, "bob");
 }
+
+#[tokio::test]
+async fn doubtful_rights_are_accepted_with_warnings() {
+    let (_world, admin) = cluster().await;
+    let grant = change(&admin, "group", "team", |group| {
+        group.create = true;
+        group
+            .grant
+            .push(EntityGrant::new("dtaa/a/,logs/".to_owned(), true));
+    });
+    let (granted, warned) = node_cluster::warnings::collect(grant).await;
+    granted.unwrap();
+    assert!(
+        warned[0].contains("comma") && warned[1].contains("no bucket"),
+        "{warned:?}"
+    );
+    for (name, action, cause) in [
+        ("unknown", "s3:HeadBucket", "does not have"),
+        ("dead", "s3:GetObject", "none of its resources"),
+    ] {
+        let put = change(&admin, "policy", name, |change| {
+            change.create = true;
+            change.new_version = Some(policy(action, "dtaa"));
+        });
+        let (stored, warned) = node_cluster::warnings::collect(put).await;
+        stored.unwrap();
+        assert!(
+            warned[0].contains(cause) && warned[1].contains("no bucket"),
+            "{warned:?}"
+        );
+    }
+}

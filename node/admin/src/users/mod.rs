@@ -90,6 +90,7 @@ impl Users for Administrator {
             ..UserRecord::default()
         };
         validate::apply(&change, &mut user)?;
+        service.review_memberships(&change).await?;
         let create =
             |row: &mut Option<UserRecord>| row.replace(user.clone()).map_or(Ok(()), |_| Err(exists()));
         service.put_user(&name, create).await?;
@@ -103,6 +104,7 @@ impl Users for Administrator {
         let service = self.service()?;
         let seen = Seen::of(&request);
         let change = request.into_inner();
+        service.review_memberships(&change).await?;
         let name = service.managed_user(&change.name).await?;
         let update = |user: &mut UserRecord| {
             seen.check(editable_state(&describe(&name, user)))?;

@@ -2,10 +2,13 @@
 
 use api_admin::port::{AdminCaller, Error};
 use api_admin::proto::{CreateAccessKeyRequest, UserChange};
+use node_cluster::warnings;
 use node_config::{KeyScope, OPERATOR};
 use raft::{Clock, SystemClock};
 use raft_types::records::{AccessKeyRecord, AdminRole, UserRecord};
 use raft_types::{BucketName, MillisUtc, PrincipalName};
+
+use crate::access_review::prefix_warning;
 
 const MAX_NAME: usize = 64;
 pub(super) const MAX_BUCKETS: usize = 100;
@@ -85,6 +88,7 @@ pub(super) fn key(request: CreateAccessKeyRequest) -> Result<AccessKeyRecord, Er
         .try_for_each(|scope| KeyScope::check_literal(scope))
         .map_err(Error::Invalid)?;
     let KeyScope { actions, scopes } = KeyScope::parse(&actions, scopes).map_err(Error::Invalid)?;
+    warnings::add(scopes.iter().filter_map(|scope| prefix_warning(scope)));
     ensure(
         description.len() <= MAX_DESCRIPTION,
         format!("the description must have at most {MAX_DESCRIPTION} bytes"),
