@@ -90,6 +90,9 @@ pub struct RequestContext {
     pub attributes: ObjectAttributes,
     /// Whether a copy gets the tags of `attributes` instead of its source's.
     pub replaces_tags: bool,
+    /// Whether the tags of `attributes` come from a source where the caller may not read them.
+    #[doc(hidden)]
+    pub has_hidden_tags: bool,
     /// `x-amz-website-redirect-location` of a new object.
     #[doc(hidden)]
     pub website_redirect: Option<String>,

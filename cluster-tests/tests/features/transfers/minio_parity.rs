@@ -71,6 +71,38 @@ async fn statuses(root: &Client, address: SocketAddr, name: &str) -> Vec<(&'stat
     statuses
 }
 
+/// The results of what rclone, Mastodon and copying tools send.
+async fn application_results(root: &Client, address: SocketAddr, name: &str) -> Value {
+    let user = || Client::new(address, name, SECRET);
+    let tags = [("x-amz-tagging", "class=secret")];
+    root.send(Method::PUT, "/store/pub/tagged", &[], &tags, "text")
+        .await
+        .expect(200);
+    let created = user().put("/store", "").await;
+    let public = [("x-amz-acl", "public-read")];
+    let uploaded = user()
+        .send(Method::PUT, "/store/pub/open", &[], &public, "")
+        .await;
+    let acl = root
+        .send(Method::GET, "/store/pub/open", &[("acl", "")], &[], "")
+        .await;
+    let source = [("x-amz-copy-source", "store/pub/tagged")];
+    let copied = user()
+        .send(Method::PUT, "/store/pub/copy", &[], &source, "")
+        .await;
+    let kept = root
+        .send(Method::GET, "/store/pub/copy", &[("tagging", "")], &[], "")
+        .await;
+    let has = |body: &[u8], text: &str| String::from_utf8_lossy(body).contains(text);
+    json!({
+        "may use the bucket": has(&created.body, "BucketAlreadyOwnedByYou"),
+        "upload with public-read": uploaded.status.as_u16(),
+        "is public": has(&acl.body, "AllUsers"),
+        "copy": copied.status.as_u16(),
+        "has tags": has(&kept.body, "secret"),
+    })
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn imported_users_get_the_same_responses() {
     let Some(program) = tools::find_or_skip(TEST, "mc") else {
@@ -89,6 +121,8 @@ async fn imported_users_get_the_same_responses() {
         ("versions", vec![statement("Allow", "s3:GetObjectVersion", "*")]),
         ("wildcard", vec![statement("Allow", "s3:GetObjectVersion*", "*")]),
         ("purger", vec![statement("Allow", "s3:DeleteObjectVersion", "*")]),
+        ("writer", vec![statement("Allow", "s3:*", "*")]),
+        ("no-tags", all_but("s3:GetObjectTagging", "*")),
         ("no-purges", all_but("s3:DeleteObjectVersion", "*")),
         ("no-folder", all_but("s3:*", "sec/*")),
         ("no-versions", all_but("s3:GetObjectVersion", "*")),
@@ -111,6 +145,16 @@ async fn imported_users_get_the_same_responses() {
     for (name, _) in &users {
         let old = statuses(&direct(&server), server.address(), name).await;
         let new = statuses(&cluster.client(0), cluster.node(0).address(), name).await;
+        assert_eq!(new, old, "{name}");
+    }
+    for name in ["writer", "no-tags", "no-deletes"] {
+        let old = Box::pin(application_results(&direct(&server), server.address(), name)).await;
+        let new = Box::pin(application_results(
+            &cluster.client(0),
+            cluster.node(0).address(),
+            name,
+        ))
+        .await;
         assert_eq!(new, old, "{name}");
     }
     cluster.assert_no_orphans().await;

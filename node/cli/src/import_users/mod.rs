@@ -22,7 +22,8 @@ for users with rights by policy, these requests differ from MinIO:
   narrower: an upload or copy with tags also needs s3:PutObjectTagging
   narrower: a Deny of s3:ListBucket or s3:ListBucketVersions refuses version listings
   narrower: a Deny of an action on versions, such as s3:GetObjectVersionTagging, takes effect
-  narrower: ACLs cannot be set, even with s3:*, so an upload with public-read is refused
+  narrower: a copy to where the user may read tags needs s3:GetObjectTagging on a source with tags
+  narrower: s3:* changes no ACL; as in MinIO, an upload with public-read is stored privately
   wider: GetObjectAttributes needs only s3:GetObject
   wider: HeadBucket and GetBucketLocation need either s3:ListBucket or s3:GetBucketLocation
   other: with s3:ListBucket but not s3:GetObject, a missing key is 404 instead of 403

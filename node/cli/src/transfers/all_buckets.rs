@@ -13,6 +13,15 @@ use crate::table::{table, text};
 use crate::transfers::{Report, Runs};
 use crate::{AdminError, OutputFormat, consent, left_out, transfers};
 
+/// What MinIO tolerates, and no stored data shows.
+const DIFFERENCES: &str = "\
+if the source is MinIO, check your applications for these differences:
+  web pages of another origin need CORS rules on the bucket; MinIO allows every origin
+  a key keeps its leading slash; MinIO stored /a/b as a/b, so request it without the slash
+  links with Signature Version 2 last at most a week; issue shorter ones
+  an empty PUT needs Content-Length: 0
+  a + in the source of a copy must be sent as %2B";
+
 #[derive(Default, Serialize)]
 struct Migration {
     buckets: Vec<CopiedBucket>,
@@ -62,6 +71,7 @@ pub(crate) async fn migrate(
         omissions.extend(left_out::lines(&bucket.name, &bucket.left_out));
     }
     eprintln!("holdfast: S3 does not show bucket quotas, so none is copied; in MinIO, see `mc quota info`");
+    eprintln!("holdfast: {DIFFERENCES}");
     omissions.extend(
         migration
             .transfers

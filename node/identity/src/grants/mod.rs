@@ -164,6 +164,10 @@ impl AccessPolicy for Grants {
         self.grant(access_key).map_or(&[], |grant| &grant.attached[..])
     }
 
+    fn tests_object_tags(&self) -> bool {
+        self.teams.tests_object_tags()
+    }
+
     fn create_buckets(&self, access_key: &str) -> CreateBuckets {
         match self.grant(access_key).map(|grant| grant.creation) {
             Some(BucketCreation::Allowed) => CreateBuckets::Allowed,

@@ -25,6 +25,7 @@ const READ: &[Permission] = &[
     Permission::ListBucketVersions,
 ];
 const WRITE: &[Permission] = &[
+    Permission::GetObjectAcl,
     Permission::PutObject,
     Permission::PutObjectTagging,
     Permission::DeleteObjectTagging,
@@ -87,6 +88,13 @@ impl Teams {
     /// The groups and named policies.
     pub(super) fn shared(&self) -> impl Iterator<Item = (&EntityKey, &Vec<Arc<AttachedPolicy>>)> {
         self.own.iter().filter(|(key, _)| key.kind != EntityKind::User)
+    }
+
+    pub(super) fn tests_object_tags(&self) -> bool {
+        self.own
+            .values()
+            .flatten()
+            .any(|found| found.policy.as_policy().tests_object_tags())
     }
 
     /// The policies of `roots` and of all that they link to, each once.

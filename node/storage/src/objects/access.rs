@@ -39,6 +39,12 @@ pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
         &[]
     }
 
+    /// Whether a policy of any user or group may have a condition on an object's tags.
+    #[doc(hidden)]
+    fn tests_object_tags(&self) -> bool {
+        true
+    }
+
     /// Whether the access key's user may create buckets.
     fn create_buckets(&self, access_key: &str) -> CreateBuckets;
 

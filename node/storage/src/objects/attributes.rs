@@ -15,8 +15,7 @@ use raft_types::records::{ObjectAttributes, ObjectRecord};
 use super::authorize::{Basis, Guarded};
 use super::configuration::require_level;
 use super::configuration::unless_changed;
-use super::decision::is_admin;
-use super::decision::own_policies_permit;
+use super::decision::{Decision, is_admin, own_policies_permit};
 use super::errors::{rejected, state_fault};
 use super::find::Seen;
 use super::gateway::Gateway;
@@ -76,6 +75,9 @@ impl Gateway {
         let request = caller.context();
         let record = &guarded.bucket.record;
         let mut attributes = request.attributes.clone();
+        if !attributes.grants.is_empty() && self.ignores_acl(caller, guarded, key) {
+            attributes.grants.clear();
+        }
         attributes.grants =
             self.checked_acl(attributes.grants, &[], record.owner.as_str(), &guarded.documents)?;
         self.check_grantor(caller, record.owner.as_str(), &attributes.grants, &[])?;
@@ -89,9 +91,13 @@ impl Gateway {
                     .as_ref()
                     .is_none_or(|policy| !policy.may_deny(permission))
         };
+        let sets_tags = !attributes.tags.is_empty() && !is_included(Permission::PutObjectTagging);
+        if sets_tags && request.has_hidden_tags {
+            self.authorize_hidden_tags(caller, guarded, key)?;
+        }
         for (is_needed, permission) in [
             (
-                !attributes.tags.is_empty() && !is_included(Permission::PutObjectTagging),
+                sets_tags && !request.has_hidden_tags,
                 Permission::PutObjectTagging,
             ),
             (
@@ -262,7 +268,12 @@ impl Gateway {
                     guarded,
                     ..
                 },
-            ) = self.seek_resource(view, &caller, &resource).await?;
+            ) = match self.seek_resource(view.clone(), &caller, &resource).await {
+                Err(Error::AccessDenied) if let ObjectChange::Acl(acl) = &change => {
+                    return Box::pin(self.confirm_acl(view, &caller, resource, &acl.grants)).await;
+                }
+                found => found?,
+            };
             if let (Some(named), Some(local)) = (&resource.version, &info.version)
                 && named != local
             {
@@ -321,6 +332,32 @@ impl Gateway {
             }
         }
         Err(Error::OperationAborted)
+    }
+
+    /// Serves PutObjectAcl to a caller who may read the ACL but not change it. Writes nothing.
+    async fn confirm_acl(
+        &self,
+        view: RequestView,
+        caller: &Caller,
+        mut resource: Resource,
+        grants: &[AclGrant],
+    ) -> Result<Option<VersionId>, Error> {
+        let permission = resource.permission;
+        resource.permission = Permission::GetObjectAcl.of_version(resource.version.is_some());
+        let (_, seen) = self.seek_resource(view, caller, &resource).await?;
+        let users = self.policy();
+        let change = Decision {
+            users: &*users,
+            caller,
+            guarded: &seen.guarded,
+            permission,
+            key: resource.key.as_ref().ok_or(Error::Internal)?.as_str(),
+            object: Some(&seen.record),
+        };
+        if !self.repeats_acl(&change, grants) {
+            return Err(Error::AccessDenied);
+        }
+        Ok(seen.info.version)
     }
 
     /// Whether a request asks to bypass governance retention and may do so.

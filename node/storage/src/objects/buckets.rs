@@ -130,9 +130,7 @@ impl Gateway {
             })
             .await?;
         let taken = |owner: &PrincipalName| {
-            if may_use(&*policy, &caller, request.name.as_str(), Some(owner.as_str()))
-                || denied && may_see(&*policy, &caller, request.name.as_str(), None)
-            {
+            if may_see(&*policy, &caller, request.name.as_str(), Some(owner.as_str())) {
                 Error::BucketAlreadyOwnedByYou
             } else if denied {
                 Error::AccessDenied
@@ -141,12 +139,17 @@ impl Gateway {
             }
         };
         if let Some((_, record)) = found {
-            // A bucket policy may be all that gives such a client its access.
-            if denied
-                && self
-                    .authorized(&view, &caller, &request.name, Permission::ListBucket, "")
-                    .await
-                    .is_ok()
+            // A bucket policy may be all that gives such a client its access. It must name a caller who may create
+            // buckets, who would otherwise take a stranger's public bucket for a new one.
+            if let Ok(guarded) = self
+                .authorized(&view, &caller, &request.name, Permission::ListBucket, "")
+                .await
+                && (denied
+                    || guarded
+                        .documents
+                        .policy
+                        .as_ref()
+                        .is_some_and(|own| own.favors_user(caller.user())))
             {
                 return Err(Error::BucketAlreadyOwnedByYou);
             }

@@ -33,10 +33,8 @@ const ATTEMPTS: usize = 5;
 fn with_inherited(caller: &Caller, source: Option<&Found<ObjectHandle>>, keeps_key: bool) -> Caller {
     let mut context = caller.context().clone();
     if let Some(source) = source.filter(|_| !context.replaces_tags) {
-        context
-            .attributes
-            .tags
-            .clone_from(&source.handle.details.attributes.tags);
+        context.attributes.tags = source.handle.record().tags().to_vec();
+        context.has_hidden_tags = context.attributes.tags != source.handle.details.attributes.tags;
     }
     if keeps_key {
         context.kms = source.and_then(|source| source.info.metadata.kms());
@@ -98,8 +96,12 @@ impl Gateway {
                 let attributes = gateway.authorize_write(view.tables(), caller, guarded, key.as_str())?;
                 Ok((attributes, gateway.choose_key(view.tables(), caller, guarded)?))
             });
-            let ((_, caller, Guarded { bucket, .. }, _), (attributes, kms)) = accepted.await?;
+            let ((_, caller, guarded, _), (attributes, kms)) = accepted.await?;
             let mut source = source?;
+            if caller.context().has_hidden_tags {
+                self.check_tags_stay_hidden(&caller, &guarded, request.key.as_str(), source.handle.record())?;
+            }
+            let Guarded { bucket, .. } = guarded;
             if caller.context().replaces_redirect {
                 let location = caller.context().website_redirect.clone();
                 source.info.metadata.set_reserved(WEBSITE_REDIRECT, location);

@@ -271,22 +271,36 @@ impl Decision<'_> {
     /// user who could read it, as in MinIO.
     pub(super) fn reveals_absence(&self) -> bool {
         let verdict = self.verdict();
-        let policy = match self.deciding_policy(verdict) {
-            Some(found) => Some(found.policy.as_policy()),
-            None => self.guarded.documents.policy.as_ref(),
-        };
-        let is_imported = policy
-            .zip(verdict.statement)
-            .is_some_and(|(policy, index)| policy.is_imported(index));
         let listing = Decision {
             permission: Permission::ListBucket,
             ..*self
         };
         match verdict.basis() {
             Some(Basis::Membership) => true,
-            Some(Basis::Policy) if is_imported => true,
+            Some(Basis::Policy) if self.is_imported(verdict) => true,
             _ => listing.decide().is_ok_and(|basis| basis != Basis::Membership),
         }
+    }
+
+    fn is_imported(&self, verdict: Verdict) -> bool {
+        let policy = match self.deciding_policy(verdict) {
+            Some(found) => Some(found.policy.as_policy()),
+            None => self.guarded.documents.policy.as_ref(),
+        };
+        policy
+            .zip(verdict.statement)
+            .is_some_and(|(policy, index)| policy.is_imported(index))
+    }
+
+    /// Whether a statement that was imported from MinIO allows the request.
+    pub(super) fn is_allowed_by_import(&self) -> bool {
+        let verdict = self.verdict();
+        verdict.basis() == Some(Basis::Policy) && self.is_imported(verdict)
+    }
+
+    /// Whether the request is refused only because nothing allows it, and not by a Deny or a limit.
+    pub(super) fn lacks_only_an_allow(&self) -> bool {
+        self.verdict().step == Step::NoGrant
     }
 
     /// Whether the caller has the permission for every key that starts with `key`, whatever its tags and version.

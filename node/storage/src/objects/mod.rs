@@ -43,6 +43,7 @@ mod gateway;
 mod granted;
 mod hidden_keys;
 pub mod history;
+mod implied_attributes;
 mod kms;
 mod lent;
 mod list;

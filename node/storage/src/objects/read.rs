@@ -62,6 +62,10 @@ impl ObjectHandle {
         Ok(memory)
     }
 
+    pub(super) fn record(&self) -> &ObjectRecord {
+        &self.record
+    }
+
     pub(super) fn into_record(self) -> ObjectRecord {
         self.record
     }

@@ -67,6 +67,11 @@ impl Policy {
             .flat_map(|statement| &statement.resources.items)
     }
 
+    pub fn tests_object_tags(&self) -> bool {
+        self.conditions()
+            .any(|condition| condition.key == ConditionKey::ExistingTag)
+    }
+
     /// The keys that the statements on a permission test.
     pub fn tested_keys(&self, permission: Permission) -> impl Iterator<Item = ConditionKey> {
         let names = move |named: &Permission| [permission, permission.granted_by()].contains(named);

@@ -29,7 +29,12 @@ impl Key {
 
 fn put_policy(world: &mut World, name: &str, effect: &str, path: &str) {
     let resource = format!("arn:aws:s3:::{path}");
-    let policy = json!({"Statement": {"Effect": effect, "Action": "s3:*", "Resource": resource}});
+    let statement = json!({"Effect": effect, "Action": "s3:*", "Resource": resource});
+    put_statement(world, name, &statement);
+}
+
+fn put_statement(world: &mut World, name: &str, statement: &serde_json::Value) {
+    let policy = json!({"Statement": statement});
     let file = world.path("policy.json");
     std::fs::write(&file, policy.to_string()).unwrap();
     world.admin(&format!("access policies put {name} {}", file.display()));
@@ -178,4 +183,48 @@ fn removing_a_non_member_names_it_and_changes_nothing() {
         "{refusal}"
     );
     world.admin("access groups remove staff ann ann");
+}
+
+#[test]
+fn a_write_grant_puts_back_an_acl_but_changes_none() {
+    let mut world = World::new(0);
+    let ann = Key::of_new_user(&mut world, "ann");
+    world.send("PUT /books", &[], b"").ok();
+    world
+        .send("PUT /books/open", &[("x-amz-acl", "public-read")], b"")
+        .ok();
+    world.admin("access grant --user ann --write books");
+    ann.expect(&world, "PUT /books/a", 200);
+    ann.expect(&world, "GET /books/a?acl", 200);
+    for (key, acl, status) in [
+        ("a", "private", 200),
+        ("a", "public-read", 403),
+        ("open", "private", 403),
+    ] {
+        let line = format!("PUT /books/{key}?acl");
+        assert_eq!(
+            ann.status(&world, &line, &[("x-amz-acl", acl)]),
+            status,
+            "{key} {acl}"
+        );
+    }
+}
+
+#[test]
+fn hidden_tags_need_an_allow_once_a_policy_tests_tags() {
+    let mut world = World::new(0);
+    let ann = Key::of_new_user(&mut world, "ann");
+    world.send("PUT /books", &[], b"").ok();
+    world
+        .send("PUT /books/a", &[("x-amz-tagging", "shared=yes")], b"")
+        .ok();
+    let mut statement =
+        json!({"Effect": "Allow", "Action": ["s3:GetObject", "s3:PutObject"], "Resource": "*"});
+    put_statement(&mut world, "copy", &statement);
+    world.admin("access policies attach copy --user ann");
+    let source = [("x-amz-copy-source", "books/a")];
+    assert_eq!(ann.status(&world, "PUT /books/b", &source), 200);
+    statement["Condition"] = json!({"StringEquals": {"s3:ExistingObjectTag/shared": "yes"}});
+    put_statement(&mut world, "by-tag", &statement);
+    assert_eq!(ann.status(&world, "PUT /books/c", &source), 403);
 }

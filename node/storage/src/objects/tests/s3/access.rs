@@ -230,3 +230,62 @@ async fn a_header_that_a_proxy_replaced_is_named() {
             .contains("changed the signed header accept-encoding")
     );
 }
+
+#[tokio::test]
+async fn an_imported_upload_stays_private_unless_it_is_denied() {
+    let house = House::with_books();
+    let statement = |sid: &str, effect: &str, action: &str, keys: &str| {
+        let resource = format!("arn:aws:s3:::books/{keys}");
+        serde_json::json!({"Sid": sid, "Effect": effect, "Principal": {"AWS": "bob"}, "Action": action, "Resource": resource})
+    };
+    let statements = [
+        statement("imported-user:bob", "Allow", "s3:PutObject", "old/*"),
+        statement("own", "Allow", "s3:PutObject", "new/*"),
+        statement("deny", "Deny", "s3:PutObjectAcl", "old/denied"),
+    ];
+    let text = serde_json::json!({"Statement": statements}).to_string();
+    Ask::put("/books?policy", text).ask(&house).await.expect(204);
+    for (path, status) in [
+        ("/books/old/a", 200),
+        ("/books/old/denied", 403),
+        ("/books/new/a", 403),
+    ] {
+        let upload = Ask::put(path, "text").header("x-amz-acl", "public-read");
+        upload.by(&house, BOB).await.expect(status);
+        anonymous(&house, Ask::get(path)).await.expect(403);
+    }
+}
+
+#[tokio::test]
+async fn a_copy_keeps_hidden_tags_hidden() {
+    let house = House::with_books();
+    house.gateway.add_bucket("bobs", "bob");
+    Ask::put("/books/a", "text")
+        .header("x-amz-tagging", "class=secret")
+        .ask(&house)
+        .await
+        .expect(200);
+    policy(&[
+        ("Allow", "bob", "s3:GetObject", "/*"),
+        ("Allow", "bob", "s3:PutObject*", "/*"),
+    ])
+    .ask(&house)
+    .await
+    .expect(204);
+    let copy = |path: &str| Ask::put(path, "").header("x-amz-copy-source", "books/a");
+    copy("/books/b").by(&house, BOB).await.expect(200);
+    assert!(
+        Ask::get("/books/b?tagging")
+            .ask(&house)
+            .await
+            .text()
+            .contains("secret")
+    );
+    let refusal = copy("/bobs/b").by(&house, BOB).await.expect(403);
+    assert!(refusal.text().contains("s3:GetObjectTagging"));
+    copy("/bobs/b")
+        .header("x-amz-tagging-directive", "REPLACE")
+        .by(&house, BOB)
+        .await
+        .expect(200);
+}
