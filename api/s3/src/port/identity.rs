@@ -31,6 +31,7 @@ pub struct Caller {
     credential: Arc<Credential>,
     context: Arc<RequestContext>,
     session: Option<Arc<Session>>,
+    is_at_iam_node: bool,
 }
 
 /// No access key is empty, so this credential matches no grant.
@@ -100,6 +101,7 @@ impl Caller {
             credential,
             context: Arc::clone(&NO_CONTEXT),
             session: None,
+            is_at_iam_node: false,
         }
     }
 
@@ -110,6 +112,7 @@ impl Caller {
             credential: Arc::clone(&session.credential),
             context: Arc::clone(&NO_CONTEXT),
             session: Some(session),
+            is_at_iam_node: false,
         }
     }
 
@@ -126,6 +129,29 @@ impl Caller {
             Some(SessionParent::Roles { roles, .. }) => roles.as_slice(),
             _ => &[],
         }
+    }
+
+    pub(crate) fn set_at_iam_node(&mut self) {
+        self.is_at_iam_node = true;
+    }
+
+    /// Whether its request has reached a node that serves the IAM API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_at_iam_node(&self) -> bool {
+        self.is_at_iam_node
+    }
+
+    /// IAM tools hold an admin's key, and expect the role in AssumeRole to narrow it. Holdfast ignores that role, so
+    /// such a session gets an admin's exemption from policies only through a session policy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lacks_admin_exemption(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| {
+            (self.is_at_iam_node || session.is_from_iam_node)
+                && session.policy.is_none()
+                && matches!(session.parent, SessionParent::Key(_))
+        })
     }
 
     /// The policy that narrows its session.

@@ -26,6 +26,9 @@ pub struct Session {
     pub expires: UnixMillis,
     /// Narrows the rights of the parent.
     pub policy: Option<SessionPolicy>,
+    /// Whether a node that serves the IAM API has issued it.
+    #[doc(hidden)]
+    pub is_from_iam_node: bool,
     pub(super) grant_ids: Vec<Arc<str>>,
 }
 
@@ -96,6 +99,7 @@ impl Session {
             name,
             expires,
             policy,
+            is_from_iam_node: false,
             grant_ids,
         }
     }

@@ -42,7 +42,7 @@ impl<G: ObjectGateway> Inner<G> {
     ) -> Result<(G::View, Caller, T), S3Error> {
         let barrier = self.gateway.begin(info);
         let (view, credential) = self.gateway.identify(barrier, access_key).await?;
-        let caller = match (credential, token) {
+        let mut caller = match (credential, token) {
             (Some(credential), None) => Caller::verified(credential),
             (None, Some(token)) => {
                 let session = self.gateway.open_session(&view, access_key, token);
@@ -51,6 +51,9 @@ impl<G: ObjectGateway> Inner<G> {
             (Some(_), Some(_)) => return Err(refused(&AuthError::SessionToken, record)),
             (None, None) => return Err(refused(&AuthError::InvalidAccessKeyId(access_key.into()), record)),
         };
+        if self.iam.get().is_some() {
+            caller.set_at_iam_node();
+        }
         let verified = verify(&caller.credential().secret).map_err(|error| refused(&error, record))?;
         record.access_key = Some(Arc::clone(caller.access_key()));
         record.user = Some(Arc::clone(caller.user()));

@@ -99,6 +99,30 @@ def test_fifty_tags_come_back_in_pages(iam, user):
     assert [page["Tags"] for page in pages] == [tags[:25], tags[25:]]
 
 
+def test_deleting_each_page_reaches_every_user(iam):
+    for number in range(6):
+        iam.create_user(UserName=f"paged-{number}", Path="/paged/")
+    for page in iam.get_paginator("list_users").paginate(PathPrefix="/paged/", PaginationConfig={"PageSize": 2}):
+        for listed in page["Users"]:
+            iam.delete_user(UserName=listed["UserName"])
+    assert iam.list_users(PathPrefix="/paged/")["Users"] == []
+
+
+def test_arn_of_a_user_with_a_path_is_a_principal(cluster, admin, iam, bucket):
+    created = iam.create_user(UserName=unique("user"), Path="/system/")["User"]
+    policy = json.loads(allow(bucket))
+    policy["Statement"][0]["Principal"] = {"AWS": created["Arn"]}
+    cluster.s3(admin).put_bucket_policy(Bucket=bucket, Policy=json.dumps(policy))
+    assert cluster.outcomes(cluster.key(created["UserName"]), bucket) == {"OK"}
+
+
+def test_session_needs_a_policy_to_configure_any_bucket(cluster, admin, bucket):
+    plain = cluster.s3(Key.issued(cluster.sts(admin).assume_role()))
+    assert error_code(plain.delete_bucket_policy, Bucket=bucket) == "AccessDenied"
+    named = cluster.sts(admin).assume_role(Policy=allow(bucket, "s3:DeleteBucketPolicy"))
+    cluster.s3(Key.issued(named)).delete_bucket_policy(Bucket=bucket)
+
+
 def test_terraform_converges_and_destroys(cluster, iam, bucket, environment, tmp_path):
     def tofu(*arguments):
         return succeed([program("tofu"), *arguments], timeout=300, env=environment, cwd=tmp_path)

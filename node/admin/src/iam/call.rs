@@ -117,22 +117,49 @@ impl Call<'_> {
         Ok(user)
     }
 
-    /// A list result. Without `MaxItems` it is complete.
+    /// A list result. Without `MaxItems` it is complete. A marker names the next item, so deletions do not shift it.
     pub(super) fn page(&self, field: &str, items: impl IntoIterator<Item = Value>) -> Result<Value, Status> {
-        let number = |name: &str| {
-            let parsed = self
-                .get(name)
-                .map(str::parse::<std::num::NonZeroUsize>)
-                .transpose();
-            parsed.map_err(|_| Status::invalid_argument(format!("{name} must be a positive number")))
+        let limit = self
+            .get("MaxItems")
+            .map(str::parse::<std::num::NonZeroUsize>)
+            .transpose();
+        let limit = limit.map_err(|_| Status::invalid_argument("MaxItems must be a positive number"))?;
+        let items = Vec::from_iter(items);
+        let is_sorted = matches!(field, "Users" | "Groups" | "Policies" | "AttachedPolicies");
+        let start = match self.get("Marker") {
+            None => 0,
+            Some(marker) if is_sorted => items.partition_point(|item| marker_of(item).as_str() < marker),
+            // If the item is gone, starting over skips nothing.
+            Some(marker) => items
+                .iter()
+                .position(|item| marker_of(item) == marker)
+                .unwrap_or(0),
         };
-        let start = number("Marker")?.map_or(0, usize::from);
-        let limit = number("MaxItems")?.map_or(usize::MAX, usize::from);
         let mut rest = items.into_iter().skip(start);
-        let page: Vec<Value> = rest.by_ref().take(limit).collect();
-        let marker = rest.next().map(|_| start + page.len());
+        let page: Vec<Value> = rest
+            .by_ref()
+            .take(limit.map_or(usize::MAX, usize::from))
+            .collect();
+        let marker = rest.next().as_ref().map(marker_of);
         Ok(json!({field: page, "IsTruncated": marker.is_some(), "Marker": marker}))
     }
+}
+
+/// An item's name in hex, which sorts like the name and has only characters that clients accept.
+fn marker_of(item: &Value) -> String {
+    let fields = [
+        "AccessKeyId",
+        "VersionId",
+        "Key",
+        "PolicyName",
+        "GroupName",
+        "UserName",
+    ];
+    let name = fields
+        .into_iter()
+        .find_map(|field| item.get(field))
+        .unwrap_or(item);
+    hex::encode(name.as_str().unwrap_or_default())
 }
 
 pub(super) fn no_login_profile() -> Status {

@@ -31,8 +31,9 @@ pub(super) async fn run(call: &Call<'_>) -> Result<Value, Status> {
             let field = format!("{}Name", noun(call.kind()));
             let new_name = call.get(&format!("New{field}"));
             if new_name.is_some() && new_name != call.get(&field) {
-                let message =
-                    format!("New{field} is not supported; create the new name and delete the old one");
+                let message = format!(
+                    "New{field} is not supported; create the new name and delete the old one, in Terraform with `apply -replace`"
+                );
                 return Err(Status::invalid_argument(message));
             }
             change.path = call.get("NewPath").map(str::to_owned);

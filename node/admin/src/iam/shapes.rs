@@ -15,11 +15,15 @@ pub(super) fn noun(kind: EntityKind) -> &'static str {
     }
 }
 
+/// A user's ARN omits its path, because a policy reads all that follows `user/` as the name. Reading it differently
+/// would change whom stored policies allow and deny.
 pub(super) fn arn(entity: &Entity) -> String {
-    format!(
-        "arn:aws:iam::000000000000:{}{}{}",
-        entity.kind, entity.path, entity.name
-    )
+    let path = if entity.kind == EntityKind::User.name() {
+        "/"
+    } else {
+        entity.path.as_str()
+    };
+    format!("arn:aws:iam::000000000000:{}{path}{}", entity.kind, entity.name)
 }
 
 pub(super) fn date(millis: u64) -> String {

@@ -277,10 +277,8 @@ fn inherited_right(view: &View, users: FileUsers) -> Result<Option<(String, Stri
         }
     }
     for (name, _) in was_used.iter().filter(|(_, was_used)| **was_used) {
-        let teams = Teams::load(view, &OidcSettings::default())?;
-        let mut shared = teams.shared().flat_map(|(_, policies)| policies);
-        if let Some(found) = shared.find(|found| found.policy.as_policy().depends_on_user(name)) {
-            let right = format!("access depends on aws:username in {}", found.source);
+        if let Some(source) = reserving_policy(view, name)? {
+            let right = format!("access depends on aws:username in {source}");
             return Ok(Some((name.clone(), right)));
         }
     }
@@ -305,6 +303,43 @@ fn inherited_right(view: &View, users: FileUsers) -> Result<Option<(String, Stri
         }
     }
     Ok(None)
+}
+
+/// A shared policy through which a new user could reach what an earlier one of this name has left.
+fn reserving_policy(view: &View, name: &str) -> Result<Option<String>, Fault> {
+    let teams = Teams::load(view, &OidcSettings::default())?;
+    for (key, policies) in teams.shared() {
+        for found in policies {
+            let policy = found.policy.as_policy();
+            if !policy.depends_on_user(name) {
+                continue;
+            }
+            let is_unused = match policy.user_folders(name) {
+                Some(folders) => teams.is_unattached(key) && are_empty(view, &folders)?,
+                None => false,
+            };
+            if !is_unused {
+                return Ok(Some(found.source.clone()));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Each folder is the start of `BUCKET/KEY`, and may end within the bucket's name.
+fn are_empty(view: &View, folders: &[String]) -> Result<bool, Fault> {
+    for (id, bucket) in queries::live_and_deleted_buckets(view)? {
+        let root = format!("{}/", bucket.name);
+        for folder in folders {
+            let whole_bucket = root.starts_with(folder.as_str()).then_some("");
+            if let Some(prefix) = folder.strip_prefix(root.as_str()).or(whole_bucket)
+                && queries::is_prefix_used(view, id, prefix.as_bytes())?
+            {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
 }
 
 fn right_on_bucket(

@@ -90,6 +90,11 @@ impl Teams {
         self.own.iter().filter(|(key, _)| key.kind != EntityKind::User)
     }
 
+    /// Whether `key` is a named policy that no user or group has.
+    pub(super) fn is_unattached(&self, key: &EntityKey) -> bool {
+        key.kind == EntityKind::Policy && !self.links.values().any(|links| links.contains(key))
+    }
+
     pub(super) fn tests_object_tags(&self) -> bool {
         self.own
             .values()

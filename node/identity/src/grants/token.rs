@@ -33,6 +33,9 @@ pub(super) struct Claims {
     pub(super) name: String,
     #[prost(string, optional, tag = "7")]
     pub(super) policy: Option<String>,
+    /// Needs no new format: a node that skips it gives the session what its own release would issue.
+    #[prost(bool, tag = "8")]
+    pub(super) is_from_iam_node: bool,
 }
 
 impl Claims {

@@ -432,7 +432,9 @@ impl Decision<'_> {
         );
         self.users.is_operator(grant)
             || self.guarded.is_replication && self.user() == Some(SITE_USER)
-            || self.permission.is_on_configuration() && is_admin_grant(self.users, grant)
+            || self.permission.is_on_configuration()
+                && is_admin_grant(self.users, grant)
+                && !self.caller.lacks_admin_exemption()
             || is_on_policy && self.is_owner(grant)
     }
 

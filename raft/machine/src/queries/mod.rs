@@ -71,7 +71,8 @@ pub use uploads::{
 pub(crate) use usage::usage_key;
 pub use usage::{backend_usage, grant, usage_page};
 pub use users::{
-    former_name, former_names, is_logged_out, logouts, object_grantees, people, person, user, users,
+    former_name, former_names, is_logged_out, is_prefix_used, logouts, object_grantees, people, person, user,
+    users,
 };
 pub use versions_listing::{VersionListEntry, VersionPage, VersionStart, VersionsQuery, list_versions};
 

@@ -98,6 +98,21 @@ pub fn object_grantees(tables: &impl ReadTables) -> Result<BTreeMap<String, (Buc
     Ok(found)
 }
 
+/// Whether a live or removed version, or an upload, has a key with this prefix.
+#[doc(hidden)]
+pub fn is_prefix_used(tables: &impl ReadTables, bucket: BucketId, prefix: &[u8]) -> Result<bool, Fault> {
+    Ok(
+        has_row::<CurrentKey>(tables, &CurrentKey::with_prefix(bucket, prefix))?
+            || has_row::<VersionKey>(tables, &VersionKey::with_prefix(bucket, prefix))?
+            || has_row::<RemovedVersionKey>(tables, &RemovedVersionKey::with_prefix(bucket, prefix))?
+            || has_row::<UploadKey>(tables, &UploadKey::with_prefix(bucket, prefix))?,
+    )
+}
+
+fn has_row<K: Row>(tables: &impl ReadTables, range: &KeyRange) -> Result<bool, Fault> {
+    Ok(!rows::page::<K>(tables, range, None, 1)?.is_empty())
+}
+
 /// The console sessions that were logged out.
 #[doc(hidden)]
 pub fn logouts(tables: &impl ReadTables) -> Result<Vec<LogoutKey>, Fault> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Effect, Policy};
+use crate::documents::pattern::{has_variable, substitute};
 use crate::documents::{ConditionKey, Permission};
 
 #[doc(hidden)]
@@ -65,6 +66,22 @@ impl Policy {
         self.statements
             .iter()
             .flat_map(|statement| &statement.resources.items)
+    }
+
+    /// The resources with a variable, for this user and up to their first wildcard. `None` if the user's name also
+    /// selects objects in another way, such as by a tag.
+    pub fn user_folders(&self, user: &str) -> Option<Vec<String>> {
+        let mut folders = Vec::new();
+        for path in self.resource_paths().filter(|path| has_variable(path)) {
+            folders.push(substitute(
+                path.split(['*', '?']).next().unwrap_or_default(),
+                user,
+            ));
+        }
+        let is_confined = self
+            .conditions()
+            .all(|condition| condition.key == ConditionKey::Prefix || !condition.depends_on_user(user));
+        (is_confined && !folders.is_empty()).then_some(folders)
     }
 
     pub fn tests_object_tags(&self) -> bool {

@@ -170,14 +170,16 @@ impl Grants {
             return Err(SessionError::Revoked);
         }
         let policy = claims.policy.as_deref().map(SessionPolicy::parse).transpose()?;
-        Ok(Arc::new(Session::new(
+        let mut session = Session::new(
             token::credential(self.token_secret()?, token, &parent.user),
             SecretKey::new(token.to_owned()),
             parent.identity,
             claims.name,
             UnixMillis(claims.expires_ms.min(parent.expires_ms)),
             policy,
-        )))
+        );
+        session.is_from_iam_node = claims.is_from_iam_node;
+        Ok(Arc::new(session))
     }
 
     fn is_current_role(&self, name: &str, stamp: u64, issuer_url: &str) -> bool {
@@ -206,6 +208,7 @@ impl SessionIssuer for Grants {
         }
         let claims = Claims {
             parent_key: Some(caller.access_key().to_string()),
+            is_from_iam_node: caller.is_at_iam_node(),
             expires_ms: u64::MAX,
             ..Claims::default()
         };

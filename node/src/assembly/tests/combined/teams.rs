@@ -148,8 +148,19 @@ fn policies_reserve_the_names_that_they_depend_on() {
     world.send("DELETE /home", &[], b"").ok();
     ann.expect(&world, "PUT /home", 409);
     world.admin("users delete ann --yes");
-    let refusal = crate::cli::captured::run(&world.admin_line("users create ann")).unwrap_err();
-    assert!(refusal.contains("aws:username in policy homes"), "{refusal}");
+    world.admin("users create ann");
+    world.admin("users delete ann --yes");
+    let assert_reserved = |world: &mut World| {
+        let refusal = crate::cli::captured::run(&world.admin_line("users create ann")).unwrap_err();
+        assert!(refusal.contains("aws:username in policy homes"), "{refusal}");
+    };
+    world.admin("access groups create staff");
+    world.admin("access policies attach homes --group staff");
+    assert_reserved(&mut world);
+    world.admin("access policies detach homes --group staff");
+    world.send("PUT /home", &[], b"").ok();
+    world.send("PUT /home/ann/notes", &[], b"").ok();
+    assert_reserved(&mut world);
 }
 
 #[test]
