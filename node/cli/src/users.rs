@@ -334,7 +334,7 @@ impl AccessKeysCommand {
                 )
             }
         };
-        form.write(key.get_ref(), |key| {
+        form.write(&warnings::print(key), |key| {
             format!("{done} access key {} of user {}", key.id, key.user)
         })
     }

@@ -217,6 +217,7 @@ fn largest_token_is_within_the_limit() {
     let secret = cluster_secret(1);
     let claims = Claims {
         parent_key: None,
+        is_from_iam_node: true,
         roles: vec!["r".repeat(64); MAX_ROLES],
         subject: "s".repeat(MAX_SUBJECT_BYTES),
         binding: token::binding(&secret, &[]),
