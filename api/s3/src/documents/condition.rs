@@ -289,6 +289,12 @@ impl Condition {
             .filter(move |id| is_on_id && id.len() == 20 && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
     }
 
+    /// The patterns of which a listing's prefix must match one, if that is what it tests.
+    pub(super) fn prefix_patterns(&self) -> Option<&[String]> {
+        let is_like = matches!(self.test, Test::Like(_)) && !self.is_negated;
+        (self.key == Key::Prefix && is_like).then_some(self.values.as_slice())
+    }
+
     /// The names of which the caller must have one.
     pub(super) fn required_users(&self) -> &[String] {
         if self.key != Key::SourceIp && self.confines() {

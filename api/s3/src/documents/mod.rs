@@ -51,6 +51,8 @@ pub use permission::{Audience, Permission};
 pub use policy::{
     ClientStatements, Effect, MAX_SESSION_POLICY_BYTES, Policy, PolicyChange, ServiceAction, SessionPolicy,
 };
+#[doc(hidden)]
+pub use policy::{KeyPattern, StatementOutline};
 pub(crate) use tagging::bucket_tags;
 pub use tagging::{
     MAX_BUCKET_TAGS, MAX_OBJECT_TAGS, checked_object_tags, parse_tag_header, parse_tags, tags_document,

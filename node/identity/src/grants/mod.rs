@@ -7,6 +7,7 @@ mod managed;
 pub mod names;
 pub mod people;
 mod sessions;
+mod simulated;
 #[doc(hidden)]
 pub mod teams;
 mod token;
@@ -41,7 +42,7 @@ pub struct Grants {
     quotas: HashMap<String, u64>,
     blocks_public_access: bool,
     oidc: OidcSettings,
-    /// By grant id.
+    /// By grant id. Also has the simulated users.
     enabled_roles: HashMap<String, Grant>,
     /// The buckets of every role, also of a disabled one, by grant id.
     by_role: HashMap<String, AllowedBuckets>,

@@ -62,16 +62,13 @@ impl Teams {
         for (key, entity) in entities {
             let own = teams.own.entry(key.clone()).or_default();
             for document in entity.active_documents() {
-                let source = match key.kind {
-                    EntityKind::Policy => label(key),
-                    _ => format!("inline policy {} of {}", document.name, label(key)),
-                };
+                let source = document_source(key, &document.name);
                 own.push(compile(source, &document.text)?);
             }
             if !entity.grants.is_empty() {
                 let statements = Vec::from_iter(entity.grants.iter().flat_map(grant_statements));
                 let text = json!({"Statement": statements}).to_string();
-                own.push(compile(format!("the grants of {}", label(key)), &text)?);
+                own.push(compile(grants_source(key), &text)?);
             }
             teams.links.insert(key.clone(), entity.links().collect());
         }
@@ -143,6 +140,19 @@ impl Teams {
 
 pub(super) fn label(key: &EntityKey) -> String {
     format!("{} {}", key.kind.name(), key.name)
+}
+
+/// The `source` of the policy that is compiled from a document of an entity.
+pub fn document_source(key: &EntityKey, document: &str) -> String {
+    match key.kind {
+        EntityKind::Policy => label(key),
+        _ => format!("inline policy {document} of {}", label(key)),
+    }
+}
+
+/// The `source` of the policy that is compiled from the grants of an entity.
+pub fn grants_source(key: &EntityKey) -> String {
+    format!("the grants of {}", label(key))
 }
 
 pub(super) fn groups_of(role: &RoleSettings) -> Vec<EntityKey> {

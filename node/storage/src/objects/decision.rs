@@ -239,7 +239,7 @@ impl Decision<'_> {
             .unwrap_or_else(|| self.verdict_for(grant))
     }
 
-    /// The first step that applies decides.
+    /// The first step that applies decides. The module `reach` lists access by the same steps.
     fn verdict_for(&self, grant: &str) -> Verdict {
         if !self.is_within_key_limits(grant) {
             return Verdict::of(Step::KeyLimits);
@@ -347,7 +347,7 @@ impl Decision<'_> {
         })
     }
 
-    fn is_exempt(&self) -> bool {
+    pub(super) fn is_exempt(&self) -> bool {
         let mut grants = self.caller.grant_ids();
         grants.any(|grant| self.is_exempt_from_policy(grant))
     }
@@ -405,7 +405,7 @@ impl Decision<'_> {
         session_denial(self.caller, self.permission, self.bucket(), self.key, self.object)
     }
 
-    fn is_within_key_limits(&self, grant: &str) -> bool {
+    pub(super) fn is_within_key_limits(&self, grant: &str) -> bool {
         if self.caller.is_anonymous() {
             return self.permission.audience() == Audience::Anyone && !self.users.blocks_public_access();
         }
@@ -452,7 +452,7 @@ impl Decision<'_> {
         policy.deciding_statement(statements, self.permission, &resource, &facts)
     }
 
-    fn is_allowed_as_member(&self, grant: &str) -> bool {
+    pub(super) fn is_allowed_as_member(&self, grant: &str) -> bool {
         if self.permission == Permission::ReadHistory {
             return is_admin_grant(self.users, grant) || self.is_unrestricted_owner(grant);
         }
@@ -471,13 +471,13 @@ impl Decision<'_> {
                 .all(may)
     }
 
-    fn is_policy_restricted(&self) -> bool {
+    pub(super) fn is_policy_restricted(&self) -> bool {
         let documents = &self.guarded.documents;
         block_in_force(self.users, documents).restrict_public_buckets
             && documents.policy.as_ref().is_some_and(Policy::is_public)
     }
 
-    fn is_allowed_by_acl(&self, block: PublicAccessBlock) -> bool {
+    pub(super) fn is_allowed_by_acl(&self, block: PublicAccessBlock) -> bool {
         let documents = &self.guarded.documents;
         let (on_bucket, on_object) = self.permission.acl();
         let attributes = self.object.and_then(ObjectRecord::attributes);
@@ -516,7 +516,7 @@ impl Decision<'_> {
     }
 
     /// Whether a role's session changes who has access.
-    fn would_outlast_role(&self) -> bool {
+    pub(super) fn would_outlast_role(&self) -> bool {
         let changes_access = matches!(
             self.permission,
             Permission::PutBucketPolicy

@@ -2,6 +2,7 @@
 
 mod change;
 mod identity;
+mod outline;
 mod parse;
 mod prefix;
 mod review;
@@ -18,6 +19,7 @@ use super::pattern::Pattern;
 use super::{ConditionKey, Facts, Invalid, Permission, invalid};
 use crate::code::ErrorCode;
 pub use change::PolicyChange;
+pub use outline::{KeyPattern, StatementOutline};
 pub use session::{MAX_SESSION_POLICY_BYTES, SessionPolicy};
 
 const ARN: &str = "arn:aws:s3:::";
@@ -111,9 +113,12 @@ impl Statement {
     }
 
     fn applies_to_operation(&self, permission: Permission, resource: &str, facts: &Facts<'_>) -> bool {
-        let names_permission = self.permissions.contains(&permission.granted_by())
-            || self.effect == Effect::Deny && self.permissions.contains(&permission);
-        names_permission && self.applies_to_resource(resource, facts)
+        self.names_permission(permission) && self.applies_to_resource(resource, facts)
+    }
+
+    fn names_permission(&self, permission: Permission) -> bool {
+        self.permissions.contains(&permission.granted_by())
+            || self.effect == Effect::Deny && self.permissions.contains(&permission)
     }
 
     fn applies_to_resource(&self, resource: &str, facts: &Facts<'_>) -> bool {
