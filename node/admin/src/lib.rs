@@ -66,6 +66,7 @@ pub mod objects;
 mod placement;
 mod probe;
 mod quarantine;
+mod reach;
 mod rebuild;
 mod reflection;
 mod refusal;

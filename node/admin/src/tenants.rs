@@ -22,6 +22,7 @@ use raft_types::{BucketId, BucketName, PrincipalName};
 use tonic::{Request, Response, Status};
 
 use crate::administrator::Administrator;
+use crate::reach::Changed;
 use crate::service::{AdminService, Seen, fault, no_outcome, require};
 
 #[tonic::async_trait]
@@ -84,6 +85,9 @@ impl Tenants for Administrator {
                 node_cluster::warnings::add([warning.to_lowercase()]);
             }
         }
+        service
+            .warn_of_remaining_access(seen, Changed::user(bucket.owner.as_str()))
+            .await;
         Ok(Response::new(request))
     }
 

@@ -5,7 +5,9 @@ mod request;
 
 use api_admin::port::Error;
 use api_admin::proto::explain_server::Explain;
-use api_admin::proto::{AccessDecision, AccessExplanation, ExplainAccessRequest};
+use api_admin::proto::{
+    AccessDecision, AccessExplanation, AccessList, ExplainAccessRequest, ListAccessRequest,
+};
 use api_s3::port::ObjectGateway;
 use node_storage::objects::Explanation;
 use tonic::{Request, Response, Status};
@@ -27,6 +29,11 @@ impl Explain for Administrator {
     ) -> Result<Response<AccessExplanation>, Status> {
         let request = request.into_inner();
         Ok(Response::new(self.service()?.explain(&request).await?))
+    }
+
+    async fn list_access(&self, request: Request<ListAccessRequest>) -> Result<Response<AccessList>, Status> {
+        let request = request.into_inner();
+        Ok(Response::new(self.service()?.access_list(request).await?))
     }
 }
 

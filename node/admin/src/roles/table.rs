@@ -122,6 +122,7 @@ calls! {
 
     // explain.proto
     ExplainAccess:         Operator, Always,          Served;
+    ListAccess:            Operator, Always,          Served;
 
     // history.proto
     ListHistory:           Viewer,   Always,          Served;

@@ -17,6 +17,7 @@ use raft_types::current::{Command, Outcome};
 use tonic::{Request, Response, Status};
 
 use crate::administrator::Administrator;
+use crate::reach::Changed;
 use crate::service::{AdminService, no_outcome};
 use crate::settings::refused;
 
@@ -82,8 +83,14 @@ impl Administrator {
         let service = self.service()?;
         let mut item = SignOnName::default();
         item.name = request.into_inner();
+        let before = service.query(|tables| Ok(tables.clone())).await?;
         Box::pin(service.edit_oidc(kind, &item.name, &edit)).await?;
         audit!(INFO, "admin.sign_on_change", %admin, kind = kind.name(), item = %item.name, change = %edit.summary(), "admin changed an issuer or role");
+        if matches!(kind, Kind::Role) {
+            service
+                .warn_of_remaining_access(before, Changed::Role(item.name.clone()))
+                .await;
+        }
         Ok(Response::new(item))
     }
 }

@@ -11,6 +11,9 @@ use raft_types::teams::{EntityKind, EntityRecord, NamedText, PlaceGrant};
 use crate::entities::{check_name, new_entity};
 use crate::users::validate::ensure;
 
+const CREATOR_OWNS: &str = "this policy allows s3:CreateBucket; a bucket's creator owns it, and has every right to it \
+    even without the policy, until you run `holdfast admin buckets set-owner`";
+
 pub(super) fn apply(
     change: &EntityChange,
     kind: EntityKind,
@@ -121,6 +124,9 @@ fn set_versions(change: &EntityChange, entity: &mut EntityRecord) -> Result<(), 
 
 fn check_document(text: &str) -> Result<(), Error> {
     SessionPolicy::check_identity(text).map_err(|error| Error::Invalid(error.message))?;
+    if SessionPolicy::parse_identity(text).is_ok_and(|parsed| parsed.as_policy().may_create_buckets()) {
+        warnings::add([CREATOR_OWNS.to_owned()]);
+    }
     let withheld = SessionPolicy::withheld_actions(text).join(", ");
     if !withheld.is_empty() {
         warnings::add([format!(

@@ -15,6 +15,7 @@ use tonic::{Request, Response, Status};
 
 use crate::administrator::Administrator;
 use crate::entities::label;
+use crate::reach::Changed;
 use crate::refusal::{Refusal, already_exists};
 use crate::service::{AdminService, Seen};
 
@@ -62,7 +63,8 @@ impl Teams for Administrator {
         let change = request.into_inner();
         let key = service.entity_key(&change.kind, &change.name).await?;
         service.review_rights(&change).await?;
-        let _turn = self.entity_changes.lock().await;
+        let turn = self.entity_changes.lock().await;
+        let before = service.query(|tables| Ok(tables.clone())).await?;
         let edited = service.edit_entity(&key, |state| {
             if !change.create {
                 seen.check(editable_rights(&state.describe(&key)?))?;
@@ -78,6 +80,12 @@ impl Teams for Administrator {
             other => other?,
         };
         audit!(INFO, "admin.entity_change", %admin, kind = entity.kind, entity = entity.name, ?change, "admin changed a user's rights, a group or a policy");
+        drop(turn);
+        if !change.create {
+            service
+                .warn_of_remaining_access(before, Changed::Entity(key))
+                .await;
+        }
         Ok(Response::new(entity))
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api_admin::proto::explain_server::Explain;
-use api_admin::proto::{AccessDecision, ExplainAccessRequest};
+use api_admin::proto::{AccessDecision, ExplainAccessRequest, ListAccessRequest};
 use node_identity::grants::Grants;
 use node_storage::testing::{Options, World, bytes};
 use raft_machine::queries;
@@ -135,5 +135,29 @@ async fn bad_input_names_the_remedy() {
         let status = explain(&admin, request).await.unwrap_err();
         assert!(status.message().contains(expected), "{status:?}");
     }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn bucket_lists_public_access_once_and_obeys_key_limits() {
+    let (world, admin) = Box::pin(start()).await;
+    let mut request = ListAccessRequest::default();
+    request.bucket = Some("bucket".to_owned());
+    let list = admin
+        .list_access(Request::new(request))
+        .await
+        .unwrap()
+        .into_inner();
+    let rows_of = |holder: &str| {
+        let own = list.entries.iter().filter(|entry| entry.holder.contains(holder));
+        Vec::from_iter(own.map(|entry| format!("{}: {}", entry.place, entry.summary)))
+    };
+    assert_eq!(rows_of("everyone"), ["bucket/public/*: read"]);
+    assert_eq!(rows_of("reader"), ["bucket: read"]);
+    assert!(
+        rows_of("stranger").is_empty() && rows_of("every user").is_empty(),
+        "{list:?}"
+    );
+    assert_eq!(list.entries[0].limits, ["a Deny of the bucket policy may apply"]);
     world.finish().await;
 }

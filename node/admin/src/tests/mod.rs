@@ -14,6 +14,7 @@ mod inventory;
 mod jobs;
 mod providers;
 mod questions;
+mod reach;
 mod rechecks;
 mod replication;
 mod sample;

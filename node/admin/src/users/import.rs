@@ -13,7 +13,7 @@ use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
 use raft_types::current::Feature;
 use raft_types::records::{AccessKeyRecord, BucketDocument, DocumentKind, UserRecord};
-use raft_types::teams::EntityKind;
+use raft_types::teams::{EntityKind, NamedText};
 use raft_types::{BucketId, PrincipalName};
 
 use super::list::describe_key;
@@ -22,6 +22,7 @@ use super::{MAX_KEYS, MAX_USERS};
 use crate::accounts::bucket_policy::{BucketPolicy, PolicyReview};
 use crate::accounts::named_policies::EntityPlan;
 use crate::accounts::rights::Rights;
+use crate::reach::PARENT_TAG;
 use crate::service::{AdminService, fault};
 
 const MAX_OFFERED_KEYS: usize = 1_000;
@@ -87,8 +88,13 @@ impl AdminService {
             user.keys.push(self.seal_key(key)?);
         }
         if let Some(existing) = existing.filter(|existing| !is_placeholder(existing)) {
+            let is_same = self.is_same_user(&existing, &user);
+            // A service account is named after its key, which identifies it even if its rights have changed.
+            if !request.dry_run && (is_same || existing.keys.iter().any(|key| key.id == request.name)) {
+                Box::pin(self.tag_parent(request)).await?;
+            }
             // Overwriting it would bring back keys and rights that an admin has revoked.
-            if !policies.is_empty() || !entities.missing.is_empty() || !self.is_same_user(&existing, &user) {
+            if !policies.is_empty() || !entities.missing.is_empty() || !is_same {
                 return Err(Error::Refused(format!(
                     "user {name} exists with other keys or rights; to replace it, delete it, release its name and import again"
                 )));
@@ -113,6 +119,7 @@ impl AdminService {
                 });
                 Box::pin(added).await?;
             }
+            Box::pin(self.tag_parent(request)).await?;
             for (bucket, policy) in policies {
                 self.configure_bucket(&seen, bucket, Some(policy), None).await?;
             }
@@ -128,6 +135,34 @@ impl AdminService {
             self.put_user(&name, create).await?;
         }
         Ok(report)
+    }
+
+    /// Records the parent of a service account, so that taking the parent's access away can name the account.
+    async fn tag_parent(&self, request: &ImportUserRequest) -> Result<(), Error> {
+        let Some(parent) = &request.parent else {
+            return Ok(());
+        };
+        if !queries::has_feature(&self.metadata.local(), Feature::Teams).map_err(fault)? {
+            warnings::add([format!(
+                "{} is not recorded as a service account of {parent}; finalize the upgrade and import again",
+                request.name
+            )]);
+            return Ok(());
+        }
+        let key = EntityKind::User.key(&request.name);
+        let tagged = self.edit_entity(&key, |state| {
+            let found = state.all.get(&key).cloned();
+            let mut entity = found.ok_or_else(|| super::no_user(&request.name))?;
+            if !entity.tags.iter().any(|tag| tag.name == PARENT_TAG) {
+                entity.tags.push(NamedText {
+                    name: PARENT_TAG.to_owned(),
+                    text: parent.clone(),
+                    created: SystemClock.now(),
+                });
+            }
+            Ok(Some(entity))
+        });
+        tagged.await.map(drop)
     }
 
     /// Decides whether the user's rights become groups and named policies.

@@ -31,6 +31,7 @@ use raft_types::records::{AccessKeyRecord, FormerNameRecord, NameKind, UserRecor
 use tonic::{Request, Response, Status};
 
 use crate::administrator::Administrator;
+use crate::reach::Changed;
 use crate::refusal::{already_exists, limit_exceeded};
 use crate::service::{AdminService, Seen, fault, no_outcome, require};
 use crate::tenants::name_refused;
@@ -118,8 +119,12 @@ impl Users for Administrator {
             }
             Ok(describe(&name, user))
         };
+        let before = service.metadata.local();
         let user = service.edit_user(&name, update).await?;
         audit!(INFO, "admin.user_update", %admin, user = %name, disabled = user.disabled, role = user.role, buckets = ?user.buckets, "admin changed a user");
+        service
+            .warn_of_remaining_access(before, Changed::user(name.as_str()))
+            .await;
         Ok(Response::new(user))
     }
 
@@ -140,6 +145,7 @@ impl Users for Administrator {
             );
             return Err(Error::Refused(why).into());
         }
+        let before = service.metadata.local();
         let user = if person.is_some() {
             let forget = Command::PutPerson(Box::new(PutPerson::new(name.clone(), None)));
             service
@@ -158,6 +164,9 @@ impl Users for Administrator {
             service.put_user(&name, delete).await?
         };
         audit!(INFO, "admin.user_delete", %admin, user = %name, "admin deleted a user");
+        service
+            .warn_of_remaining_access(before, Changed::user(name.as_str()))
+            .await;
         Ok(Response::new(describe(&name, &user)))
     }
 

@@ -9,6 +9,7 @@ mod cells;
 mod explain;
 mod fenced;
 mod issuer;
+mod reach;
 mod server;
 mod sessions;
 mod site_link;
