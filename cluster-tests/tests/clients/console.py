@@ -207,7 +207,7 @@ def users(ui, browser):
     ui.act("Enable", "Access key enabled")
     ui.act("Rotate", "not shown again", fields={"grace": "1h"})
     ui.shown_values()
-    expect(ui.page.locator("tbody tr")).to_have_count(2)
+    expect(ui.page.get_by_role("group", name="Access keys").locator("tbody tr")).to_have_count(2)
     ui.check()
     ui.act("Delete", "Access key deleted", fields={})
     ui.act("Disable user", "User disabled", fields={})

@@ -12,12 +12,17 @@ use tonic::transport::Channel;
 
 use crate::table::{bytes, moment, table, text};
 use crate::websites::WebsiteCommand;
-use crate::{AdminError, OutputFormat};
+use crate::{AdminError, OutputFormat, reach};
 
 #[derive(Subcommand)]
 pub(crate) enum BucketsCommand {
     /// List buckets with their owner, usage and versioning state.
     List,
+    /// Show who can reach a bucket, and why.
+    Show {
+        /// Name of the bucket.
+        bucket: String,
+    },
     /// Show what the lifecycle rules would delete in a bucket. Deletes nothing.
     Expiring {
         /// Name of the bucket.
@@ -52,6 +57,7 @@ impl BucketsCommand {
         let mut client = BucketsClient::new(node.channel());
         match self {
             Self::List => form.write(&list(&mut client).await?, |buckets| show(buckets)),
+            Self::Show { bucket } => Box::pin(reach::show_bucket(node, bucket, form)).await,
             Self::Website(command) => Box::pin(command.at(node, form)).await,
             Self::SetOwner { bucket, owner } => {
                 let mut request = BucketOwner::default();

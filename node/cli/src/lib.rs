@@ -37,6 +37,7 @@ pub mod output;
 mod placement;
 mod probe;
 mod quarantine;
+mod reach;
 mod rebuild;
 #[cfg(test)]
 mod reference;

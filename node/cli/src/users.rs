@@ -25,7 +25,7 @@ use crate::import_users::ImportUsersArgs;
 use crate::table::{bytes, moment, table, text};
 use crate::targets::read_secret;
 use crate::teams::Entities;
-use crate::{AdminError, OutputFormat, consent};
+use crate::{AdminError, OutputFormat, consent, reach};
 
 #[derive(Subcommand)]
 pub(crate) enum UsersCommand {
@@ -35,13 +35,13 @@ pub(crate) enum UsersCommand {
     People,
     /// Create a user. It has no access key unless you pass `--with-key`.
     Create(CreateArgs),
-    /// Show a managed user's groups, grants and policies.
+    /// Show a user's groups, grants and policies, and the buckets that it can reach.
     Show {
         /// Name of the user.
         name: String,
     },
     /// Import the users and access keys of a MinIO server, after its buckets. Lists the rights that cannot be
-    /// expressed, and then exits with 1. Existing users are not changed.
+    /// expressed, and then exits with 1. Existing users keep their keys and rights.
     Import(ImportUsersArgs),
     /// Change a user. Options that are omitted keep their value.
     Update(UserArgs),
@@ -236,7 +236,7 @@ impl UsersCommand {
             }
             Self::Import(arguments) => return arguments.at(node, form).await,
             Self::Create(arguments) => return arguments.at(node, form).await,
-            Self::Show { name } => return Entities::new(node, form).show("user", &name).await,
+            Self::Show { name } => return Box::pin(reach::show_user(node, name, form)).await,
             Self::Update(arguments) => (client.update_user(UserChange::from(arguments)).await?, "updated"),
             Self::Release { name } => {
                 let mut request = ReleasedName::default();

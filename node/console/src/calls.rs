@@ -121,6 +121,7 @@ topics! {
     GetSignOn(GetSignOnRequest) -> SignOnSettings = SignOn::get_sign_on;
     GrantNamedKey(GrantNamedKeyRequest) -> NamedKey = NamedKeys::grant_named_key;
     InviteMachine(InviteMachineRequest) -> Invitation = Cluster::invite_machine;
+    ListAccess(ListAccessRequest) -> AccessList = Explain::list_access;
     ListBuckets(ListBucketsRequest) -> ListBucketsResponse = Buckets::list_buckets;
     ListClasses(ListClassesRequest) -> ClassList = Classes::list_classes;
     ListEntities(ListEntitiesRequest) -> EntityList = Teams::list_entities;

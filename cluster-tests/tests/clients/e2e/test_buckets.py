@@ -194,6 +194,10 @@ def test_owner_and_quota(ui, s3, bucket):
     show(ui, bucket)
     expect(ui.page.get_by_role("button", name="Set quota", exact=True)).to_be_visible()
     ui.act("Change owner", "Owner changed", fields={"owner": "operator"})
+    ui.sees(f"keeps access to {bucket}")
+    ui.shown_values()
+    ui.sees("Who can reach this bucket")
+    expect(ui.page.get_by_role("cell", name="ownership", exact=True)).to_have_count(0)
     assert s3.get_bucket_acl(Bucket=bucket)["Owner"]["ID"] == "operator"
     ui.act("Set quota", "Quota saved", fields={"quota": "1KiB"})
     assert error_code(s3.put_object, Bucket=bucket, Key="big", Body=bytes(2000)) == "QuotaExceeded"

@@ -19,6 +19,7 @@ def test_group_opens_a_folder(ui: Visitor, visit: Callable[..., Visitor], cluste
     ui.open("user?name=eve")
     ui.act("Join group", "Rights saved", fields={"join": "editors"})
     ui.sees("See Rights")
+    expect(ui.row(f"{bucket}/drafts/*")).to_contain_text("the grants of group editors")
     ui.check()
     ui.follow("editors")
     ui.check()

@@ -74,6 +74,9 @@ impl ImportUsersArgs {
         eprintln!(
             "holdfast: imported users do not own the existing buckets, so they cannot delete them, change their policy or Object Lock, or bypass governance retention"
         );
+        eprintln!(
+            "holdfast: unlike in MinIO, a user who creates a bucket owns it, and has every right to it without an Allow; to end that, run `holdfast admin buckets set-owner BUCKET operator`"
+        );
         let unused = export.unused(&users);
         if !unused.is_empty() {
             eprintln!("holdfast: these groups and policies are not created: {unused:?}");

@@ -67,7 +67,7 @@ impl Entities {
     }
 }
 
-fn describe(entity: &Entity) -> String {
+pub(crate) fn describe(entity: &Entity) -> String {
     let mut text = format!("{} {}\n", entity.kind, entity.name);
     for (title, items) in entity.summary() {
         text += &format!("  {title}: {}\n", items.replace('\n', "\\n"));

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use api_admin::AdminClient;
 use api_admin::proto::{EntityChange, EntityGrant};
 use clap::{Args, Subcommand};
-pub(crate) use client::Entities;
+pub(crate) use client::{Entities, describe};
 use tonic::Code;
 
 use crate::{AdminError, OutputFormat};

@@ -18,6 +18,7 @@ mod object;
 mod overview;
 mod past;
 mod properties;
+mod reach;
 mod replication;
 mod restore;
 mod roles;

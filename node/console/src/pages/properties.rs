@@ -8,6 +8,7 @@ use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::Declaration;
 
 use super::browse::Browser;
+use super::reach;
 use crate::bucket_settings::{
     BucketView, access, cors, emptying, general, lifecycle, notifications, ownership, policy, website,
 };
@@ -50,6 +51,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let wide = render(&view, WIDE).await?;
     let events = Box::pin(notifications::card(&view)).await?;
     let narrow = render(&view, NARROW).await?;
+    let holders = reach::of_bucket(context, bucket.as_str()).await;
     if wide.0.is_empty() && events.0.is_empty() && narrow.0.is_empty() {
         return Err(Error::AccessDenied.into());
     }
@@ -61,6 +63,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         (wide)
         (events)
         div.columns.even { (narrow) }
+        (holders)
     };
     Ok(Page::new(format!("{bucket} properties"), content))
 }

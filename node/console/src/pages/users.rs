@@ -8,7 +8,7 @@ use node_common::human::{bytes, list_or, moment};
 use node_config::format_size;
 use raft_types::records::Action;
 
-use super::groups;
+use super::{groups, reach};
 use crate::bucket_settings::PublicBuckets;
 use crate::calls;
 use crate::context::ConsoleContext;
@@ -98,6 +98,7 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
         }
         groups::rights(context, &entity)
     };
+    let reachable = reach::of_user(context, &user.name).await;
     let seen = digest(editable_state(&user));
     let link = |action, on| url(action, &[("name", &user.name), ("on", on), ("seen", &seen)]);
     let may_edit = context.may::<calls::UpdateUser>() && !user.file_managed;
@@ -122,6 +123,7 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
         (card("Access keys", if user.keys.is_empty() { empty("No access keys", "This user cannot connect until it has one.") } else {
             table("Access keys", &KEY_COLUMNS, html! { @for key in &user.keys { (key_row(key, &seen, may_edit)) } })
         }))
+        (reachable)
     };
     Ok(Page::new(&user.name, content))
 }
