@@ -82,7 +82,7 @@ pub struct ImportUserRequest {
     /// A JSON policy that must allow a request as well, at most 128 KiB.
     #[prost(string, optional, tag = "5")]
     pub session_policy: ::core::option::Option<::prost::alloc::string::String>,
-    /// The value of ${aws:username}, if it is not `name`.
+    /// The value of ${aws:username}, if it is not `name`. It is stored in the tag "minio-parent".
     #[prost(string, optional, tag = "6")]
     pub parent: ::core::option::Option<::prost::alloc::string::String>,
     /// Change nothing.
@@ -283,7 +283,7 @@ pub mod accounts_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Accounts", "CopyBucket"));
             self.inner.unary(req, path, codec).await
         }
-        /// Creates a user with given access keys and MinIO policies. An existing user is never changed.
+        /// Creates a user with given access keys and MinIO policies. An existing user's keys and rights are never changed.
         pub async fn import_user(
             &mut self,
             request: impl tonic::IntoRequest<super::ImportUserRequest>,
@@ -335,7 +335,7 @@ pub mod accounts_server {
         ) -> std::result::Result<tonic::Response<super::CopiedBucket>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
-        /// Creates a user with given access keys and MinIO policies. An existing user is never changed.
+        /// Creates a user with given access keys and MinIO policies. An existing user's keys and rights are never changed.
         async fn import_user(
             &self,
             request: tonic::Request<super::ImportUserRequest>,
@@ -1891,6 +1891,52 @@ pub struct Health {
     /// How far the expiry clock is behind. Set above two hours; from seven days, the lag is a problem instead.
     #[prost(uint64, optional, tag = "20")]
     pub expiry_lag_ms: ::core::option::Option<u64>,
+    /// Unset from releases before 0.6.0.
+    #[prost(message, optional, tag = "21")]
+    pub assessment: ::core::option::Option<Assessment>,
+}
+/// The verdict on the cluster, from the same facts as the rest of `Health`.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Assessment {
+    /// Problems, then notes. Causes come before their symptoms.
+    #[prost(message, repeated, tag = "1")]
+    pub findings: ::prost::alloc::vec::Vec<StatusFinding>,
+    /// Unset if no leader has a majority.
+    #[prost(string, optional, tag = "2")]
+    pub leader: ::core::option::Option<::prost::alloc::string::String>,
+    /// About how many more bytes of objects fit in the default storage class. Unset if that cannot be computed.
+    #[prost(uint64, optional, tag = "3")]
+    pub fits_bytes: ::core::option::Option<u64>,
+    /// Lines for display: how much more fits, and what protects the data.
+    #[prost(string, repeated, tag = "4")]
+    pub summary: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StatusFinding {
+    /// Stable, such as "disk-full". The figures of a check that reports "check-failed" are unknown, even if they read 0.
+    #[prost(string, tag = "1")]
+    pub code: ::prost::alloc::string::String,
+    /// "problem" or "note".
+    #[prost(string, tag = "2")]
+    pub severity: ::prost::alloc::string::String,
+    /// Unset if it concerns the whole cluster.
+    #[prost(string, optional, tag = "3")]
+    pub node: ::core::option::Option<::prost::alloc::string::String>,
+    /// The name of the backend, job, bucket, user, key or check, if it concerns one.
+    #[prost(string, tag = "4")]
+    pub subject: ::prost::alloc::string::String,
+    /// The observed facts.
+    #[prost(string, tag = "5")]
+    pub what: ::prost::alloc::string::String,
+    /// The general remedy for this code.
+    #[prost(string, tag = "6")]
+    pub remedy: ::prost::alloc::string::String,
 }
 /// A budget that is not spent yet, but runs out before its month ends at the month's average rate.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -2119,6 +2165,9 @@ pub struct BackendSpace {
     /// Other files on its file system, and the disk reserve. Unset if the size of the file system is unknown.
     #[prost(uint64, optional, tag = "7")]
     pub other_bytes: ::core::option::Option<u64>,
+    /// The owner of a node disk.
+    #[prost(string, optional, tag = "8")]
+    pub node: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Generated client implementations.
 pub mod cluster_client {
@@ -3842,6 +3891,64 @@ pub struct AccessDecision {
     #[prost(string, optional, tag = "5")]
     pub statement: ::core::option::Option<::prost::alloc::string::String>,
 }
+/// Set exactly one field.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAccessRequest {
+    /// Also a user of the settings, or a person who has signed on.
+    #[prost(string, optional, tag = "1")]
+    pub user: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "2")]
+    pub bucket: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AccessList {
+    /// At most 1,000.
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<AccessEntry>,
+    /// Whether entries may be missing, because there are too many or the search took too long.
+    #[prost(bool, tag = "2")]
+    pub truncated: bool,
+    /// The enabled users that were imported from the user's service accounts.
+    #[prost(string, repeated, tag = "3")]
+    pub service_accounts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Sentences on what the entries leave out.
+    #[prost(string, repeated, tag = "4")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// What one source allows one holder in one place.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AccessEntry {
+    /// In words, such as "user ann", "role staff" or "everyone (public)".
+    #[prost(string, tag = "1")]
+    pub holder: ::prost::alloc::string::String,
+    /// "BUCKET", or "BUCKET/KEYS" with the wildcards of policies.
+    #[prost(string, tag = "2")]
+    pub place: ::prost::alloc::string::String,
+    /// Policy actions such as "s3:GetObject", without those that a Deny always refuses.
+    #[prost(string, repeated, tag = "3")]
+    pub actions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The main actions in words, such as "list, read".
+    #[prost(string, tag = "4")]
+    pub summary: ::prost::alloc::string::String,
+    /// In words, such as "ownership" or "policy readers".
+    #[prost(string, tag = "5")]
+    pub source: ::prost::alloc::string::String,
+    /// Why a request may still be refused, in words, such as "conditional".
+    #[prost(string, repeated, tag = "6")]
+    pub limits: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How to end this access, in words.
+    #[prost(string, tag = "7")]
+    pub remedy: ::prost::alloc::string::String,
+}
 /// Generated client implementations.
 pub mod explain_client {
     #![allow(
@@ -3947,6 +4054,28 @@ pub mod explain_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Explain", "ExplainAccess"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists what a user can reach, or who can reach a bucket, with the source of each right.
+        pub async fn list_access(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListAccessRequest>,
+        ) -> std::result::Result<tonic::Response<super::AccessList>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Explain/ListAccess",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Explain", "ListAccess"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3970,6 +4099,13 @@ pub mod explain_server {
             tonic::Response<super::AccessExplanation>,
             tonic::Status,
         > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Lists what a user can reach, or who can reach a bucket, with the source of each right.
+        async fn list_access(
+            &self,
+            request: tonic::Request<super::ListAccessRequest>,
+        ) -> std::result::Result<tonic::Response<super::AccessList>, tonic::Status> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
     }
@@ -4079,6 +4215,51 @@ pub mod explain_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ExplainAccessSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Explain/ListAccess" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListAccessSvc<T: Explain>(pub Arc<T>);
+                    impl<
+                        T: Explain,
+                    > tonic::server::UnaryService<super::ListAccessRequest>
+                    for ListAccessSvc<T> {
+                        type Response = super::AccessList;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListAccessRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Explain>::list_access(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListAccessSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
