@@ -297,7 +297,8 @@ match agreed {
         let sources = node_identity::master_keys::load(config, self.keys.masters.domain);
         let sources = sources.map_err(|error| ReconfigureError::because(&error))?;
         self.keys
-            .reconfigure(sources)
+            .check_reload(&sources)
+            .and_then(|()| self.keys.reconfigure(sources))
             .map_err(|error| ReconfigureError::because(&error))?;
         self.stores.reload(config);
         self.config.lock().node = config.clone();

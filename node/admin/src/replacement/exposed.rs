@@ -1,8 +1,12 @@
-//! Marks the passwords, tokens and access keys that a lost machine knows, and lists those still in use.
+//! Marks the secrets that a lost machine knows, and lists those still in use.
+
+use std::collections::BTreeSet;
+use std::path::Path;
 
 use api_admin::port::Error;
 use api_admin::proto::SecretEntry;
 use api_s3::port::Caller;
+use node_config::tls::shut_out::{issuer_name, served_certificate};
 use node_config::{MAX_TOKEN_FILE_BYTES, TokenSource, read_text};
 use node_crypto::Purpose;
 use raft_machine::{queries, secrets};
@@ -95,39 +99,122 @@ impl AdminService {
 
     /// An unfinished replacement, and what the operator has yet to replace.
     pub(crate) fn exposed_secrets(&self) -> Result<Vec<SecretEntry>, Error> {
+        let view = self.metadata.local();
+        let unfinished = match secrets::replacement(&view).map_err(fault)? {
+            Some(row) => (row.phase < Phase::Done).then_some(row.plan.kind),
+            None if secrets::marks(&view).map_err(fault)?.is_empty() => return Ok(Vec::new()),
+            // The marks can also come from the other site, without a shut-out here.
+            None => {
+                let was_shut_out = self.held_keys().is_ok_and(|held| held.was_shut_out());
+                was_shut_out.then_some(ReplacementKind::Recovered)
+            }
+        };
         let mut entries = Vec::new();
-        let Some(row) = secrets::replacement(&self.metadata.local()).map_err(fault)? else {
-            return Ok(entries);
-        };
-        let mut add = |kind: &str, name: &str, state: &str, problem: &str| {
-            let mut entry = SecretEntry::default();
-            entry.kind = kind.to_owned();
-            entry.name = name.to_owned();
-            entry.state = state.to_owned();
-            entry.problem = Some(format!("{name} {problem}"));
-            entries.push(entry);
-        };
-        if row.phase < Phase::Done {
-            let problem = match row.plan.kind {
+        if let Some(kind) = unfinished {
+            let problem = match kind {
                 ReplacementKind::MasterKey => "is unfinished; repeat `holdfast admin keys rotate-master`",
                 ReplacementKind::ShutOut => "is unfinished; repeat `holdfast admin keys shut-out`",
                 ReplacementKind::Recovered => "follows the recovery, and may delay writes; see `keys list`",
             };
-            add("master", "a key replacement", "pending", problem);
+            entries.push(entry("master", "a key replacement", "pending", problem));
+        } else {
+            entries.extend(self.exposed_masters()?);
         }
         // `status` must also work while the settings are unreadable.
         for (name, mark) in self.all_credentials().unwrap_or_default() {
             if self.is_marked(mark) {
                 let problem = "is known to a lost machine or kit; replace it";
-                add("credential", &name, "exposed", problem);
+                entries.push(entry("credential", &name, "exposed", problem));
             }
+        }
+        entries.extend(self.exposed_certificates());
+        Ok(entries)
+    }
+
+    /// The exposed master keys that wrap a key, or that this node is configured to activate.
+    fn exposed_masters(&self) -> Result<Vec<SecretEntry>, Error> {
+        let masters = &self.keys.masters;
+        let versions = masters.versions().map_err(failed)?;
+        let in_use = versions
+            .iter()
+            .filter(|known| known.bucket_keys > 0)
+            .chain(versions.last());
+        let mut ids = BTreeSet::from_iter(in_use.filter_map(|known| masters.id_of(known)));
+        ids.extend(masters.primary());
+        let mut entries = Vec::new();
+        for id in ids {
+            if self.keys.is_exposed_master(&id).map_err(failed)? {
+                let problem = "is known to a lost machine or kit, and so are the keys that it wraps; repeat \
+                               `holdfast admin keys shut-out` with a new kit file";
+                entries.push(entry("master", &format!("master key {id}"), "exposed", problem));
+            }
+        }
+        Ok(entries)
+    }
+
+    fn exposed_certificates(&self) -> Vec<SecretEntry> {
+        let tls = self.config.lock().node.server.tls.clone();
+        let configured = tls.map(|tls| tls.cert_file);
+        let is_old = |file: &Path| issuer_name(file).is_some_and(|name| self.is_marked(name));
+        let mut entries = Vec::new();
+        let mut add =
+            |name: &str, problem: &str| entries.push(entry("certificate", name, "exposed", problem));
+        // The nodes replace only their own certificate, so this one outlasts `--finish`.
+        if configured.as_deref().is_some_and(is_old) {
+            let problem = "is from the old CA, so clients with only the new one cannot connect; issue it again \
+                           with `holdfast pki issue`, and reload";
+            add("the certificate in server.tls.cert_file", problem);
         }
         let old = self.held_keys().ok().and_then(|held| held.old_authority());
         if old.is_some_and(|old| !self.is_marked(old)) {
-            let problem = "is from the old CA, so it can be forged and is not renewed; give clients the new \
-                           ca.crt, then run `holdfast admin keys shut-out --finish`";
-            add("certificate", "the S3 certificate", "exposed", problem);
+            let (name, fact) = if configured.is_some_and(|file| is_old(&served_certificate(&file))) {
+                (
+                    "the S3 certificate",
+                    "is from the old CA, so it can be forged and is not renewed",
+                )
+            } else {
+                (
+                    "the old CA",
+                    "is still in ca.crt, and its certificates can be forged",
+                )
+            };
+            let remedy = "give clients the new ca.crt, then run `holdfast admin keys shut-out --finish`";
+            add(name, &format!("{fact}; {remedy}"));
         }
-        Ok(entries)
+        entries
+    }
+}
+
+fn entry(kind: &str, name: &str, state: &str, problem: &str) -> SecretEntry {
+    let mut entry = SecretEntry::default();
+    entry.kind = kind.to_owned();
+    entry.name = name.to_owned();
+    entry.state = state.to_owned();
+    entry.problem = Some(format!("{name} {problem}"));
+    entry
+}
+
+#[cfg(test)]
+mod tests {
+    use node_storage::keys::exposed_master;
+    use node_storage::testing::World;
+
+    #[tokio::test]
+    async fn a_configured_exposed_master_key_is_reported() {
+        let world = Box::pin(World::new()).await;
+        let service = crate::tests::admin_service(&world);
+        world
+            .keys
+            .revoke(&[exposed_master("retired").id()])
+            .await
+            .unwrap();
+        assert!(service.exposed_secrets().unwrap().is_empty());
+
+        let id = world.keys.masters.primary().unwrap();
+        world.keys.revoke(&[exposed_master(&id).id()]).await.unwrap();
+        assert_eq!(
+            service.exposed_secrets().unwrap()[0].name,
+            format!("master key {id}")
+        );
     }
 }

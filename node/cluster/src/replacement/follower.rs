@@ -147,6 +147,10 @@ impl Follower {
         };
         held.with(reload).await?;
         if let Some(row) = &wanted.row {
+            // Before the phase completes, so that the kit has the marks of the master keys.
+            let mut exposed = held.with(Held::exposure_marks).await?;
+            exposed.retain(|mark| !wanted.marks.contains(mark));
+            keys.revoke(&exposed).await?;
             if row.awaited().any(|name| *name == self.access.own) {
                 let step = Step {
                     id: row.plan.id,

@@ -12,6 +12,7 @@ use node_crypto::keys::held::{FOLDER, MASTER, SECRET, list};
 use node_crypto::{ClusterSecret, DomainId};
 use node_server::lifecycle::AssembleError as Error;
 use node_server::pki::{Authority, Existing, Subject, write_file};
+use node_storage::keys::exposed_master;
 use raft_types::records::Identity;
 use raft_types::secrets::{Credential, Participant, ReplacementKind};
 use raft_types::{Digest, NodeName};
@@ -146,6 +147,16 @@ impl Held {
     /// Also true if the marks cannot be read.
     pub fn is_exposed_master(&self, id: &str) -> bool {
         lines(&self.path(EXPOSED)).ok().is_none_or(|ids| ids.contains(id))
+    }
+
+    /// The marks of the master keys and CAs that the key files record as exposed.
+    pub(super) fn exposure_marks(&self) -> Result<Vec<String>, Error> {
+        let masters = lines(&self.path(EXPOSED))?;
+        let mut marks = Vec::from_iter(masters.iter().map(|id| exposed_master(id).id()));
+        for name in shut_out::replaced_names(&self.read(CA_CERTIFICATE)?) {
+            marks.push(Credential::Secret(name).id());
+        }
+        Ok(marks)
     }
 
     /// The files that the switch to a set writes.

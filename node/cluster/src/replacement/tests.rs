@@ -1,11 +1,13 @@
 use node_config::MasterKeySource;
-use node_config::tls::shut_out::{digest, is_replaced, roots, served_certificate, without_replaced};
+use node_config::tls::shut_out::{
+    digest, is_replaced, issuer_name, roots, served_certificate, without_replaced,
+};
 use node_crypto::keys::held::{MASTER, list};
 use node_crypto::{ClusterSecret, DomainId, Purpose};
 use node_server::peers::{PeerFiles, PeerTls};
 use node_server::pki::Subject;
 use raft_types::Digest;
-use raft_types::secrets::{Participant, Phase, Plan, Replacement, ReplacementKind};
+use raft_types::secrets::{Credential, Participant, Phase, Plan, Replacement, ReplacementKind};
 use tempfile::TempDir;
 
 use super::exchange::keys_for;
@@ -150,4 +152,19 @@ fn only_confirmed_nodes_get_the_keys() {
     assert!(keys_for(&held, &row, &with_key("other")).is_err());
     row.plan.members.push(with_key("other"));
     assert!(keys_for(&held, &row, &with_key("other")).is_err());
+}
+
+#[test]
+fn only_certificates_of_a_replaced_authority_are_marked() {
+    let (_folder, held) = machine();
+    held.write("balancer.crt", &held.read("node.crt").unwrap())
+        .unwrap();
+    let is_marked = |file: &str| {
+        let mark = Credential::Secret(issuer_name(&held.path(file)).unwrap()).id();
+        held.exposure_marks().unwrap().contains(&mark)
+    };
+    assert!(!is_marked("balancer.crt"));
+    replace(&held, ReplacementKind::ShutOut);
+    assert!(is_marked("balancer.crt"));
+    assert!(!is_marked("node.crt"));
 }

@@ -50,6 +50,26 @@ pub fn is_replaced(pem: &str, root: Digest) -> bool {
     pem.contains(&format!("{REPLACED}{root}"))
 }
 
+/// The digests of the names of a CA file's replaced roots. Each CA has a random name, which identifies its
+/// certificates after the root itself is deleted.
+pub fn replaced_names(pem: &str) -> Vec<Digest> {
+    CertificateDer::pem_slice_iter(pem.as_bytes())
+        .map_while(Result::ok)
+        .filter(|root| is_replaced(pem, digest(root)))
+        .filter_map(|root| issuer_of(&root))
+        .collect()
+}
+
+/// The digest of the name of the CA that issued a file's first certificate. `None` if that is unreadable.
+pub fn issuer_name(file: &Path) -> Option<Digest> {
+    issuer_of(&CertificateDer::from_pem_slice(&std::fs::read(file).ok()?).ok()?)
+}
+
+fn issuer_of(certificate: &CertificateDer<'_>) -> Option<Digest> {
+    let parsed = parse(certificate).ok()?;
+    Some(digest(parsed.issuer().as_raw()))
+}
+
 /// Keeps the comments, which precede the current root.
 pub fn without_replaced(pem: &str) -> String {
     let blocks = pem.split_inclusive("-----END CERTIFICATE-----");

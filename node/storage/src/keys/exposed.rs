@@ -10,8 +10,35 @@ use raft_types::{BucketId, KeyVersion};
 
 use super::contents::ContentsError;
 use super::make::{BucketKeys, KeysError};
+use super::masters::MasterSources;
+
+/// The mark of the master key with this id, which a lost machine knows. The key still unwraps.
+pub fn exposed_master(id: &str) -> Credential<'static> {
+    Credential::Secret(queries::revision_of(format!("exposed master key {id}")))
+}
 
 impl BucketKeys {
+    /// Whether the master key with this id has the mark of [`exposed_master`].
+    pub fn is_exposed_master(&self, id: &str) -> Result<bool, KeysError> {
+        Ok(secrets::is_revoked(&self.metadata.local(), exposed_master(id)).map_err(ContentsError::from)?)
+    }
+
+    /// Fails if a reload to `sources` would activate an exposed master key. The key that is configured already
+    /// passes, so that other secrets can be replaced meanwhile.
+    pub fn check_reload(&self, sources: &MasterSources) -> Result<(), KeysError> {
+        let Some(primary) = &sources.primary else {
+            return Ok(());
+        };
+        let id = primary.key.id(self.masters.domain);
+        if self.masters.primary().as_ref() != Some(&id) && self.is_exposed_master(&id)? {
+            return Err(KeysError::Service(format!(
+                "master key {id} is known to a lost machine or kit; configure a new one, and list this one only in \
+                 encryption.previous_keys"
+            )));
+        }
+        Ok(())
+    }
+
     /// Whether a recovery may have brought back exposed keys that are not marked yet.
     pub fn awaits_marks(&self) -> Result<bool, KeysError> {
         if !self.was_shut_out.load(Ordering::Relaxed) {

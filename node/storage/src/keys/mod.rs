@@ -29,6 +29,7 @@ mod tests;
 pub use contents::deleted_bucket_name;
 pub use contents::read as read_contents;
 pub use delta::apply as apply_keyring_delta;
+pub use exposed::exposed_master;
 pub use inventory::KeyInventory;
 pub use key_set::KeySet;
 pub use keyring_name::KeyringName;

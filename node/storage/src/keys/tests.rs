@@ -376,3 +376,23 @@ async fn a_key_that_another_node_made_is_read_when_a_blob_names_it() {
     assert!(stale.for_reading(&content).knows(&content));
     world.finish().await;
 }
+
+#[tokio::test]
+async fn a_reload_activates_no_exposed_master_key() {
+    let world = World::new().await;
+    let keys = &world.keys;
+    let mut sources = super::MasterSources::clone(&keys.masters.sources.load_full());
+    let old = MasterKey::generate().unwrap();
+    let ids = [keys.masters.primary().unwrap(), old.id(keys.masters.domain)];
+    keys.revoke(&ids.map(|id| super::exposed_master(&id).id()))
+        .await
+        .unwrap();
+
+    sources.previous.push(old.clone());
+    keys.check_reload(&sources).unwrap();
+    sources.primary.as_mut().unwrap().key = old;
+    let refusal = keys.check_reload(&sources).unwrap_err().to_string();
+    assert!(refusal.contains("lost machine"), "{refusal}");
+    sources.primary.as_mut().unwrap().key = MasterKey::generate().unwrap();
+    keys.check_reload(&sources).unwrap();
+}
