@@ -37,10 +37,14 @@ impl AdminService {
 
     /// An unreadable row counts as a mark.
     pub(super) fn is_marked(&self, mark: Digest) -> bool {
-        secrets::is_revoked(&self.metadata.local(), Credential::Secret(mark)).unwrap_or(true)
+        self.has_mark(mark).unwrap_or(true)
     }
 
-    fn mark_of(&self, secret: &[u8]) -> Digest {
+    pub(crate) fn has_mark(&self, mark: Digest) -> Result<bool, Error> {
+        secrets::is_revoked(&self.metadata.local(), Credential::Secret(mark)).map_err(fault)
+    }
+
+    pub(crate) fn mark_of(&self, secret: &[u8]) -> Digest {
         Digest(self.agreement.secret.mac(Purpose::Fingerprints, secret))
     }
 
@@ -87,10 +91,10 @@ impl AdminService {
         Ok(found)
     }
 
-    pub(super) async fn mark_secrets(&self, known: Credentials) -> Result<(), Error> {
+    pub(crate) async fn mark_secrets(&self, known: Credentials) -> Result<(), Error> {
         let mut ids = Vec::new();
         for (_, mark) in known {
-            if !secrets::is_revoked(&self.metadata.local(), Credential::Secret(mark)).map_err(fault)? {
+            if !self.has_mark(mark)? {
                 ids.push(Credential::Secret(mark).id());
             }
         }

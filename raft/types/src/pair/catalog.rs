@@ -148,7 +148,7 @@ record! {
     pub struct Index {
         /// Its shared entries.
         1 => entries: Vec<Indexed>,
-        /// The ids of its revoked access keys.
+        /// The ids of its revoked access keys, and `/exposed/DIGEST` for each shared one that a lost machine knows.
         2 => revoked: Vec<String>,
         /// Whether its settings block all public access.
         3 => blocks_public_access: bool,

@@ -2,6 +2,7 @@
 
 mod exchange;
 mod export;
+mod exposure;
 mod narrow;
 mod resolution;
 mod store;
@@ -15,7 +16,7 @@ use bytes::Bytes;
 use exchange::{CLASH, DIFFERS, call, identity, is_empty, was_replica};
 use export::{Catalog, Item, Subject, key_ids};
 use node_crypto::{ClusterSecret, Purpose};
-use raft_machine::{pair, replication};
+use raft_machine::{pair, replication, secrets};
 use raft_types::current::Mirror;
 use raft_types::pair::catalog::{CatalogRequest, Entry, Index, Indexed, Put, Verdict};
 use raft_types::pair::{PairRecord, PairState};
@@ -52,8 +53,10 @@ pub(super) async fn sync(
         gone.extend(items.iter().flat_map(|item| item.row.keys.clone()));
         gone.retain(|id| !present.contains(id));
     }
-    let revoked = Vec::from_iter(catalog.revoked.iter().chain(&gone).cloned());
+    let mut revoked = Vec::from_iter(catalog.revoked.iter().chain(&gone).cloned());
+    revoked.extend(exposure::notices(service, &items)?);
     let theirs = index(channel, revoked).await?;
+    Box::pin(exposure::adopt(service, &items, &theirs.revoked)).await?;
     gone.extend_from_slice(&theirs.revoked);
     Box::pin(site.settle(&catalog, &mut items, gone)).await?;
     let mut problems = wider_settings(pair, &catalog, &theirs);
@@ -123,6 +126,8 @@ pub(super) async fn serve(service: &AdminService, pair: &PairRecord, request: By
     match decode::<CatalogRequest>(request)? {
         CatalogRequest::Index(theirs) => {
             let (catalog, mut items) = survey(service).await?;
+            Box::pin(exposure::adopt(service, &items, &theirs.revoked)).await?;
+            let notices = exposure::notices(service, &items)?;
             // Any other site believes only responses, so that a stolen link key revokes nothing there.
             if pair.state.receives() {
                 Box::pin(site.settle(&catalog, &mut items, theirs.revoked)).await?;
@@ -136,7 +141,7 @@ pub(super) async fn serve(service: &AdminService, pair: &PairRecord, request: By
             });
             let index = Index {
                 entries: entries.collect(),
-                revoked: catalog.revoked.iter().cloned().collect(),
+                revoked: catalog.revoked.iter().cloned().chain(notices).collect(),
                 blocks_public_access: catalog.settings.blocks_public_access,
             };
             Ok(index.encode())
@@ -271,9 +276,12 @@ pub(super) async fn forget(service: &AdminService) -> Result<(), Error> {
 }
 
 async fn revision(service: &AdminService) -> Result<u64, Error> {
-    service
-        .query(|view| pair::catalog_revision(view).map_err(fault))
-        .await
+    let sum = service.query(|view| {
+        // Marks change no revision. None is ever deleted, so their number serves as one.
+        let marks = secrets::marks(view).map_err(fault)?.len() as u64;
+        Ok(pair::catalog_revision(view).map_err(fault)? + marks)
+    });
+    sum.await
 }
 
 async fn survey(service: &AdminService) -> Result<(Box<Catalog>, Vec<Item>), Error> {

@@ -281,3 +281,24 @@ async fn a_resolve_widens_no_group_policy_or_role() {
         shut_down([a, b]).await;
     }
 }
+
+#[tokio::test]
+async fn exposure_reaches_the_other_site() {
+    for is_at_primary in [true, false] {
+        let (a, b) = Box::pin(sites(ANN, "")).await;
+        let (here, there) = if is_at_primary { (&a, &b) } else { (&b, &a) };
+        let mark = here.service.mark_of(b"secret-of-app-key");
+        here.service
+            .mark_secrets(vec![(String::new(), mark)])
+            .await
+            .unwrap();
+        assert!(a.sync().await.is_empty());
+
+        assert!(there.service.is_exposed("secret-of-app-key"));
+        assert!(there.accepts("app-key"));
+        let listed = there.service.exposed_secrets().unwrap();
+        assert_eq!(listed.len(), 1);
+        assert_eq!(listed[0].name, "access key app-key of app");
+        shut_down([a, b]).await;
+    }
+}
