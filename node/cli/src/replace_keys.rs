@@ -137,6 +137,7 @@ impl Options {
             let why = format!("{} exists; keep it, and choose another name", file.display());
             return Err(AdminError::other(why));
         }
+        check_writable(&file)?;
         if self.dry_run {
             return Ok(job);
         }
@@ -153,6 +154,15 @@ impl Options {
         }
         Box::pin(follow(node, &job, &file)).await
     }
+}
+
+/// Writes a file beside the kit, because a shut-out keeps its fence until the kit is stored.
+fn check_writable(kit: &Path) -> Result<(), AdminError> {
+    let mut probe = kit.as_os_str().to_owned();
+    probe.push(format!(".probe-{}", std::process::id()));
+    write_file(Path::new(&probe), "probe", 0o600, Existing::Keep)
+        .map_err(|error| AdminError::other(format!("{error}; name another file with --kit")))?;
+    std::fs::remove_file(probe).map_err(AdminError::other)
 }
 
 async fn follow(node: &AdminClient, job: &KeyReplacement, file: &Path) -> Result<KeyReplacement, AdminError> {

@@ -95,6 +95,12 @@ async fn slow_the_master_key_rotates_under_load() {
     first
         .admin(&with_kit("rotate-master", &first.path("missing/kit")))
         .expect(1);
+    first.admin("keys rotate-master --cancel").expect(1);
+    // A directory in place of the temporary file makes only the kit's own write fail.
+    fs::create_dir(first.path("blocked.tmp")).unwrap();
+    first
+        .admin(&with_kit("rotate-master", &first.path("blocked")))
+        .expect(1);
     first.admin("keys rotate-master --cancel").expect(0);
     assert!(key_files(&first) == old);
 

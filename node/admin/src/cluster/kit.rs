@@ -73,7 +73,7 @@ impl AdminService {
     }
 
     /// Fails if the key files no longer hold the keys in use.
-    pub(super) async fn bundle(&self) -> Result<Bundle, Error> {
+    pub(crate) async fn bundle(&self) -> Result<Bundle, Error> {
         let config = self.config.lock().clone();
         let cluster = self.agreement.describe(&config.cluster).map_err(refused)?;
         let domain = self.keys.masters.domain;

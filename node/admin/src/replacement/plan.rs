@@ -46,8 +46,13 @@ impl AdminService {
                 self.machine(name)?;
             }
         }
+        held.has_master_file().map_err(failed)?;
         let members = Box::pin(self.probe_members(&[lost.clone(), without].concat())).await?;
         self.check_members(&members).await?;
+        // An unfinished replacement changes the key files meanwhile, and a shut-out must be able to supersede it.
+        if last.as_ref().is_none_or(|row| row.phase >= Phase::Done) {
+            Box::pin(self.check_keys(&members)).await?;
+        }
         let mut preview = KeyReplacement::default();
         preview.shut_out = request.shut_out;
         preview.members = self.describe_members(&members)?;
@@ -104,6 +109,28 @@ impl AdminService {
             })?);
         }
         Ok(members)
+    }
+
+    /// Finds what would otherwise stop the replacement behind its fence.
+    async fn check_keys(&self, members: &[Participant]) -> Result<(), Error> {
+        self.bundle().await?;
+        let has_file = self.config.lock().node.master_key.is_some();
+        let reports = self.latest_reports().await?;
+        for (id, node) in queries::nodes(&self.metadata.local()).map_err(fault)? {
+            let Some(about) = reports.get(&id).map(|received| &received.report.about) else {
+                continue;
+            };
+            // With Vault, the primary key is the name of the service. A starting node reports none.
+            let differs =
+                !about.primary_key.is_empty() && about.master_keys.contains(&about.primary_key) != has_file;
+            if differs && id != self.agreement.node && includes(members, node.name.as_str()) {
+                return Err(failed(format!(
+                    "only one of this node and {} has a master key file; configure `encryption` alike on all nodes",
+                    node.name
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// The members must be able to commit on their own.

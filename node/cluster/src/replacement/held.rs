@@ -29,7 +29,8 @@ use crate::renewal::DAYS;
 
 const CERTIFICATE: &str = "node.crt";
 const SET: &str = "set-";
-const SUPPLIED: &str = "this node's keys are not laid out as by `holdfast init`; replace the master key and \
+const SUPPLIED: &str = "this node's keys are not laid out as by `holdfast init`, where cluster.secret_file and \
+    cluster.tls name cluster.secret, ca.crt, ca.key and node.crt in one folder; replace the master key and \
     certificates through their files or Vault, as the manual describes. A supplied cluster secret cannot be replaced";
 
 /// The new keys of one replacement, whose id is the digest of this in JSON. Secret.
@@ -173,10 +174,16 @@ impl Held {
             .transpose()
     }
 
-    fn has_master_file(&self) -> Result<bool, Error> {
+    /// Fails if the operator supplies the master key, which a replacement must not overwrite.
+    pub fn has_master_file(&self) -> Result<bool, Error> {
         match &self.master {
             Some(MasterKeySource::File(path)) if *path == self.path(MASTER_KEY) => Ok(true),
-            Some(_) => Err(SUPPLIED.into()),
+            Some(_) => Err(format!(
+                "a replacement writes only {}, and the master key is configured elsewhere. On every node, rename any \
+                 old key in that file, also in encryption.previous_keys; then store the current key there, name it \
+                 in encryption.master_key_file, and reload",
+                self.path(MASTER_KEY).display()
+            ).into()),
             None => Ok(false),
         }
     }

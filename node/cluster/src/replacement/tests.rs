@@ -168,3 +168,11 @@ fn only_certificates_of_a_replaced_authority_are_marked() {
     assert!(is_marked("balancer.crt"));
     assert!(!is_marked("node.crt"));
 }
+
+#[test]
+fn a_supplied_master_key_names_its_setting() {
+    let (_folder, mut held) = machine();
+    held.master = Some(MasterKeySource::File(held.path("master-2.key")));
+    let refusal = held.volunteer().unwrap_err().to_string();
+    assert!(refusal.contains("encryption.master_key_file"), "{refusal}");
+}

@@ -40,14 +40,22 @@ fn try_write(path: &Path, contents: &str, mode: u32, existing: Existing) -> io::
     file.sync_all()?;
     match existing {
         // A link never takes the place of what is there.
-        Existing::Keep => {
-            let linked = fs::hard_link(&temporary, path);
-            fs::remove_file(&temporary)?;
-            linked?;
-        }
+        Existing::Keep => match fs::hard_link(&temporary, path) {
+            Ok(()) => fs::remove_file(&temporary)?,
+            Err(_) => rename_new(&temporary, path)?,
+        },
         Existing::Replace => fs::rename(&temporary, path)?,
     }
     File::open(folder_of(path)).and_then(|folder| folder.sync_all())
+}
+
+/// For file systems without hard links, such as FAT. Reserves the name first, so a crash can leave an empty file.
+fn rename_new(temporary: &Path, path: &Path) -> io::Result<()> {
+    if let Err(error) = File::create_new(path) {
+        fs::remove_file(temporary)?;
+        return Err(error);
+    }
+    fs::rename(temporary, path)
 }
 
 fn beside(path: &Path) -> PathBuf {
@@ -60,4 +68,22 @@ fn folder_of(path: &Path) -> &Path {
     path.parent()
         .filter(|folder| !folder.as_os_str().is_empty())
         .unwrap_or(Path::new("."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_hard_links_no_file_is_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("kit");
+        let temporary = beside(&path);
+        for (contents, is_written) in [("first", true), ("second", false)] {
+            fs::write(&temporary, contents).unwrap();
+            assert_eq!(rename_new(&temporary, &path).is_ok(), is_written);
+            assert_eq!(fs::read_to_string(&path).unwrap(), "first");
+            assert!(!temporary.exists());
+        }
+    }
 }
