@@ -1,6 +1,7 @@
 //! The recovery kit, and whether the last one is out of date.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use api_admin::port::{Admin, Error};
@@ -8,6 +9,7 @@ use api_admin::proto::{RecoveryKit, RecoveryKitReceipt};
 use node_cluster::enrollment::bundle::{Bundle, CA_CERTIFICATE, CA_KEY, REVOKED};
 use node_cluster::replacement::Held;
 use node_common::audit;
+use node_config::ClusterSettings;
 use node_config::tls::shut_out::without_replaced;
 use node_crypto::Purpose;
 use node_server::lifecycle::AssembleError;
@@ -20,8 +22,21 @@ use super::failed;
 use crate::service::{AdminService, fault, no_outcome, require};
 use crate::settings::refused;
 
-/// What a kit depends on. Its fingerprint has [`PART_BYTES`] for each.
-const PARTS: [&str; 4] = ["the settings", "the nodes", "the master key", "the CA"];
+/// What a kit depends on. Its fingerprint has [`PART_BYTES`] for each. Append new parts, because stored rows have fewer.
+const PARTS: [&str; 8] = [
+    "the settings",
+    "the nodes",
+    "the master key",
+    "the CA",
+    "the backends' credentials",
+    "the node that wrote it",
+    "this node's backend credentials",
+    "encryption.vault",
+];
+/// The parts that every release has written.
+const MIN_PARTS: usize = 4;
+/// The parts after this one come from the writer's own file, which may differ from those of the other nodes.
+const WRITER: usize = 5;
 const PART_BYTES: usize = 8;
 
 /// The keys that a replacement is about to make current. A kit restores as if it had.
@@ -122,7 +137,7 @@ impl AdminService {
     async fn record_kit(&self, fingerprint: &str) -> Result<(), Error> {
         let to = hex::decode(fingerprint)
             .ok()
-            .filter(|bytes| bytes.len() == PARTS.len() * PART_BYTES);
+            .filter(|bytes| is_fingerprint(bytes) && bytes.len() <= PARTS.len() * PART_BYTES);
         let to =
             to.ok_or_else(|| Error::Invalid("this is not the fingerprint of a recovery kit".to_owned()))?;
         let row = self.query(|tables| {
@@ -146,7 +161,11 @@ impl AdminService {
     /// What has changed since the last kit; `None` if none was written.
     pub(crate) async fn changed_since_kit(&self) -> Result<Option<Vec<&'static str>>, Error> {
         let recorded = job_rows::read(&self.metadata.local(), JobRow::RecoveryKit, |value| {
-            <[u8; PARTS.len() * PART_BYTES]>::try_from(&value[..])
+            if is_fingerprint(&value) {
+                Ok(value)
+            } else {
+                Err(())
+            }
         });
         let Some(recorded) = recorded.map_err(fault)? else {
             return Ok(None);
@@ -154,14 +173,44 @@ impl AdminService {
         // A node that lacks the pending keys reports that itself.
         let pending = self.pending_keys().await.unwrap_or_default();
         let current = self.kit_fingerprint(&pending).await?;
-        let pairs = recorded.chunks(PART_BYTES).zip(current.chunks(PART_BYTES));
-        Ok(Some(
-            pairs
-                .zip(PARTS)
-                .filter(|((old, new), _)| old != new)
-                .map(|(_, part)| part)
-                .collect(),
-        ))
+        Ok(Some(changed_parts(&recorded, &current)))
+    }
+
+    /// The backends' secrets in the cluster's settings, and those that only this node's file adds.
+    fn backend_credentials(&self) -> Result<(String, String), Error> {
+        let list = |settings: &ClusterSettings| {
+            let mut all = settings.credentials();
+            all.retain(|(path, _)| path.starts_with("backends["));
+            BTreeSet::from_iter(
+                all.iter()
+                    .map(|(path, secret)| format!("{path} {}\n", secret.expose())),
+            )
+        };
+        let settings = self.current_settings()?;
+        let own = self.config.lock().cluster.clone();
+        let shared = list(&settings);
+        let added = &list(&settings.with_credentials_of(&own).map_err(failed)?) - &shared;
+        Ok((String::from_iter(shared), String::from_iter(added)))
+    }
+
+    /// How a restore from this node's kit reaches Vault.
+    async fn vault_access(&self) -> String {
+        let file = Arc::clone(&self.config.lock().cluster.file);
+        let vault = &file.node_keys["encryption"]["vault"];
+        let keys = [
+            "address",
+            "token",
+            "token_file",
+            "namespace",
+            "mount_path",
+            "key_name",
+        ];
+        let mut access = keys.map(|key| vault[key].to_string()).concat();
+        if let Some(path) = vault["ca_cert"].as_str() {
+            let authority = raft_time::host::fs(std::fs::read_to_string, PathBuf::from(path)).await;
+            access.push_str(&authority.unwrap_or_default());
+        }
+        access
     }
 
     async fn kit_fingerprint(&self, pending: &Pending) -> Result<Vec<u8>, Error> {
@@ -171,6 +220,8 @@ impl AdminService {
                 .unwrap_or_default(),
             Err(_) => String::new(),
         };
+        let vault = self.vault_access().await;
+        let (shared_credentials, own_credentials) = self.backend_credentials()?;
         let view = self.metadata.local();
         let settings = queries::settings(&view)
             .map_err(fault)?
@@ -181,7 +232,7 @@ impl AdminService {
             .map(|(_, node)| format!("{} {}", node.name, node.address))
             .collect();
         nodes.sort();
-        let parts = [
+        let parts: [String; PARTS.len()] = [
             settings.unwrap_or_default(),
             nodes.join(" "),
             pending
@@ -190,10 +241,68 @@ impl AdminService {
                 .or_else(|| self.keys.masters.primary())
                 .unwrap_or_default(),
             without_replaced(pending.files.get(CA_CERTIFICATE).unwrap_or(&authority)),
+            shared_credentials,
+            self.access.own.to_string(),
+            own_credentials,
+            vault,
         ];
         let macs = parts
             .iter()
             .map(|part| self.agreement.secret.mac(Purpose::Fingerprints, part.as_bytes()));
         Ok(macs.flat_map(|mac| mac.into_iter().take(PART_BYTES)).collect())
+    }
+}
+
+fn is_fingerprint(bytes: &[u8]) -> bool {
+    bytes.len() >= MIN_PARTS * PART_BYTES && bytes.len().is_multiple_of(PART_BYTES)
+}
+
+fn changed_parts(recorded: &[u8], current: &[u8]) -> Vec<&'static str> {
+    let pairs = recorded.chunks(PART_BYTES).zip(current.chunks(PART_BYTES));
+    pairs
+        .enumerate()
+        .filter(|(_, (old, new))| old != new)
+        .take_while(|(index, _)| *index != WRITER)
+        .map(|(index, _)| PARTS[index])
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use node_config::{Config, Loader};
+    use node_storage::testing::World;
+
+    use super::*;
+
+    fn with_token(token: &str) -> Config {
+        let yaml = format!(
+            "backends: [{{name: memory-1, type: memory}}]\n\
+             encryption: {{enabled: false, vault: {{address: 'https://vault.test', key_name: k, token: {token}}}}}"
+        );
+        Loader::new().text("test", &yaml).load().unwrap().config
+    }
+
+    #[tokio::test]
+    async fn a_new_vault_token_outdates_only_this_nodes_kit() {
+        let world = Box::pin(World::new()).await;
+        let service = crate::tests::admin_service(&world);
+        let first = with_token("the-first-token").cluster;
+        Box::pin(service.agreement.reach(&first)).await.unwrap();
+        service.config.lock().cluster = first;
+        let own = service.kit_fingerprint(&Pending::default()).await.unwrap();
+        let released = own[..MIN_PARTS * PART_BYTES].to_vec();
+        let mut of_another_node = own.clone();
+        of_another_node[WRITER * PART_BYTES] ^= 1;
+
+        service.config.lock().cluster = with_token("the-second-token").cluster;
+        for (recorded, changed) in [(own, "encryption.vault"), (released, ""), (of_another_node, "")] {
+            Box::pin(service.record_kit(&hex::encode(recorded)))
+                .await
+                .unwrap();
+            assert_eq!(
+                service.changed_since_kit().await.unwrap().unwrap().concat(),
+                changed
+            );
+        }
     }
 }

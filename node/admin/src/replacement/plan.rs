@@ -208,6 +208,15 @@ impl AdminService {
         } else if row.phase == Phase::Done {
             let exposed = self.exposed_secrets()?.into_iter();
             progress.next_steps = exposed.filter_map(|entry| entry.problem).collect();
+            // With Vault, the token is replaced after the kit is written.
+            if let Ok(Some(changed)) = Box::pin(self.changed_since_kit()).await
+                && !changed.is_empty()
+            {
+                progress.next_steps.push(format!(
+                    "the kit predates a change of {}; write a new one with `holdfast admin backups recovery-kit FILE`",
+                    changed.join(", ")
+                ));
+            }
         }
         progress.id = row.plan.id.to_string();
         progress.shut_out = row.plan.kind == ReplacementKind::ShutOut;
