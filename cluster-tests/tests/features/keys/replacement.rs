@@ -409,10 +409,22 @@ async fn slow_the_new_kit_restores_backups_from_before_and_after() {
         machine.admin("users create revived --with-key").expect(0);
         machine.admin(&back_up("before")).expect(0);
         machine.admin("users delete revived --yes").expect(0);
+        let old_kit = machine.path("old-kit");
+        machine
+            .admin(&format!("backups recovery-kit {}", old_kit.display()))
+            .expect(0);
         machine.admin(&with_kit("shut-out", &kit)).expect(0);
         machine.admin("users create newcomer --with-key").expect(0);
         machine.admin(&back_up("after")).expect(0);
         let new = key_files(&machine);
+
+        machine.wipe(&["etc", "var/metadata"]);
+        tools::succeed(&mut machine.setup(&format!("init --address 127.0.0.1 --kit {}", old_kit.display())));
+        let output = machine
+            .command("restore --dry-run --config etc/config.yaml")
+            .output();
+        let warnings = String::from_utf8(output.unwrap().stderr).unwrap();
+        assert!(warnings.contains("use the newest recovery kit"), "{warnings}");
 
         machine.wipe(&["etc", "var/metadata"]);
         tools::succeed(&mut machine.setup(&format!("init --address 127.0.0.1 --kit {}", kit.display())));

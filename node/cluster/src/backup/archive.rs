@@ -19,6 +19,7 @@ use node_backend::{Backend, BackendKey, ByteRange, GetOptions, KeyPrefix, ListRe
 use node_crypto::ClusterSecret;
 use node_server::lifecycle::{AssembleError as Error, chain};
 
+use super::InvalidBackup;
 use super::open::{Continuation, verify_file};
 
 const FOLDER: &str = "backups";
@@ -200,6 +201,13 @@ pub(super) struct FileCopy {
 pub(super) enum CopyFault {
     #[error("{0}")]
     Damaged(String),
+    /// Its header is intact, but no held cluster secret has sealed it. A running cluster holds all of its secrets, and
+    /// so treats this as damage.
+    #[error(
+        "it needs another cluster secret, so this machine's kit or keys predate a shut-out or belong to another \
+         cluster; use the newest recovery kit"
+    )]
+    OtherSecret,
     /// Its backend has failed, so the copy may be intact.
     #[error("{0}")]
     Unreadable(String),
@@ -226,7 +234,15 @@ impl FileCopy {
                     _ => CopyFault::Unreadable(chain(&*error)),
                 },
             )?;
-        let next = verify_file(&bytes, after, secret).map_err(|error| CopyFault::Damaged(chain(&error)))?;
+        let next = verify_file(&bytes, after, secret).map_err(|error| {
+            match error
+                .get_ref()
+                .and_then(|cause| cause.downcast_ref::<InvalidBackup>())
+            {
+                Some(InvalidBackup::OtherSecret) => CopyFault::OtherSecret,
+                _ => CopyFault::Damaged(chain(&error)),
+            }
+        })?;
         if next.is_some() != is_continued {
             return Err(truncated());
         }
@@ -245,6 +261,7 @@ pub(super) async fn read_any(
     for copy in copies {
         match copy.read(name, after, secret).await {
             Err(CopyFault::Damaged(_)) => {}
+            Err(CopyFault::OtherSecret) if matches!(failure, CopyFault::Unreadable(_)) => {}
             Err(fault) => failure = fault,
             read => return read,
         }

@@ -15,7 +15,7 @@ use raft_types::records::BackendState;
 use raft_types::{BackendName, IncarnationCounter, MillisUtc};
 use tempfile::{NamedTempFile, TempDir};
 
-use super::archive;
+use super::archive::{self, CopyFault};
 use super::seal::SealedPieces;
 use super::stored::{Reached, Reader, Stored};
 use crate::attachment::access::BackendAccess;
@@ -121,7 +121,13 @@ pub async fn fetch(
             Ok(state) => state,
             Err(error) => {
                 warn(format!("cannot use snapshot {snapshot}: {}", chain(&*error)));
-                failure = "no snapshot can be used".into();
+                failure = match error.downcast_ref::<CopyFault>() {
+                    Some(CopyFault::OtherSecret) => {
+                        "no snapshot can be used with these keys; use this cluster's newest recovery kit"
+                            .into()
+                    }
+                    _ => "no snapshot can be used".into(),
+                };
                 continue;
             }
         };

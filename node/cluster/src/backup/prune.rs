@@ -154,7 +154,7 @@ impl Shipper {
                 let copy = holder.copy(files[&piece]);
                 match copy.read(&piece, after, &self.backup.secret).await {
                     Ok((_, next)) => after = next,
-                    Err(CopyFault::Damaged(_)) => continue 'snapshots,
+                    Err(CopyFault::Damaged(_) | CopyFault::OtherSecret) => continue 'snapshots,
                     Err(fault) => return Err(fault),
                 }
             }

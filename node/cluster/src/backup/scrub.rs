@@ -166,7 +166,7 @@ impl Shipper {
                     Ok(read) => intact = Some(read),
                     Err(fault) => {
                         tracing::warn!(file = %name, backend = %holder.backend.name(), %fault, "cannot use a copy of a backup file");
-                        if let CopyFault::Damaged(_) = fault {
+                        if let CopyFault::Damaged(_) | CopyFault::OtherSecret = fault {
                             metrics::counter!(names::INTEGRITY_ERRORS, "operation" => "backup").increment(1);
                             damaged.push(Arc::clone(holder));
                         }

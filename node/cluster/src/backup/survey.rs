@@ -172,7 +172,7 @@ impl Shipper {
                         after = next;
                     }
                     // The next survey determines how much this shortens the restorable span.
-                    Err(CopyFault::Damaged(_)) => {
+                    Err(CopyFault::Damaged(_) | CopyFault::OtherSecret) => {
                         progress.has_scrubbed = false;
                         // An unreachable backend may have this piece intact.
                         for rest in last.pieces() {

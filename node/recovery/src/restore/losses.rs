@@ -87,20 +87,27 @@ struct Check<'a> {
     listed: &'a [BackendId],
     /// Bucket ids and key versions.
     locked: BTreeSet<(u64, u32)>,
+    /// The same, under named keys.
+    locked_by_named: BTreeSet<(u64, u32)>,
 }
 
+/// `destroyed` has the `base` of each named key that an admin has destroyed. Its objects are meant to be unreadable.
 pub(super) fn list(
     config: &Config,
     view: &View,
     catalog: &Catalog,
     listed: &[BackendId],
+    destroyed: &[u32],
     report: &Report<'_>,
 ) -> Result<Totals, RebuildError> {
+    let mut keys = key_inventory(config, view, report)?;
+    keys.locked_by_named.retain(|_, base| !destroyed.contains(base));
     let check = Check {
         view,
         catalog,
         listed,
-        locked: locked_keys(config, view, report)?,
+        locked: &keys.locked | &keys.damaged,
+        locked_by_named: keys.locked_by_named.into_keys().collect(),
     };
     let mut totals = Totals {
         locked_keys: check.locked.len(),
@@ -267,6 +274,8 @@ impl Check<'_> {
                 return Ok(Some("its backend cannot be read"));
             } else if key.is_some_and(|key| self.locked.contains(&key)) {
                 return Ok(Some("its master key is not configured"));
+            } else if key.is_some_and(|key| self.locked_by_named.contains(&key)) {
+                return Ok(Some("its named key cannot be unwrapped"));
             }
         }
         Ok(None)
@@ -280,14 +289,10 @@ impl Check<'_> {
     }
 }
 
-fn locked_keys(
-    config: &Config,
-    view: &View,
-    report: &Report<'_>,
-) -> Result<BTreeSet<(u64, u32)>, RebuildError> {
+fn key_inventory(config: &Config, view: &View, report: &Report<'_>) -> Result<KeyInventory, RebuildError> {
     let contents = keys_of(view)?;
     if contents.keys.is_empty() {
-        return Ok(BTreeSet::new());
+        return Ok(KeyInventory::default());
     }
     let masters = node_identity::master_keys::for_keyring(&config.node, &contents).unwrap_or_else(|error| {
         (report.warn)(format!("the master key cannot be loaded: {}", chain(&error)));
@@ -301,5 +306,5 @@ fn locked_keys(
             "named key {name} cannot be unwrapped; check the master key, encryption.vault and its Transit key"
         ));
     }
-    Ok(&inventory.locked | &inventory.damaged)
+    Ok(inventory)
 }

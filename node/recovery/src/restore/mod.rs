@@ -17,6 +17,7 @@ use node_server::lifecycle::chain;
 use raft::{NewLife, Store, View};
 use raft_machine::queries;
 use raft_types::MillisUtc;
+use raft_types::named_key::NamedKeyState;
 use raft_types::records::ObjectRecord;
 
 use crate::incarnation::{Restore, beginning, newest_incarnation};
@@ -72,11 +73,18 @@ impl Staged {
         if raft_machine::feed::latest_clock(&backup.view)?.is_some() {
             (report.warn)(raft_machine::feed::SEQUENCER_WARNING.to_owned());
         }
-        Box::pin(update_named_keys(config, &sources, &mut draft, report)).await?;
+        let destroyed = Box::pin(update_named_keys(config, &sources, &mut draft, report)).await?;
         let transfers =
             ListedTransfers::list(config, &draft.view(), &catalog, &|_| true, report.warn).await?;
         transfers.record_missing(&catalog, &mut draft)?;
-        let totals = losses::list(config, &draft.view(), &catalog, &listing.backends, report)?;
+        let totals = losses::list(
+            config,
+            &draft.view(),
+            &catalog,
+            &listing.backends,
+            &destroyed,
+            report,
+        )?;
         Ok(Self {
             draft,
             totals,
@@ -128,15 +136,16 @@ impl Staged {
     }
 }
 
-/// The keyring on the backends may know of changes that no backup has.
+/// The keyring on the backends may know of changes that no backup has. Returns the `base` of its destroyed keys.
 async fn update_named_keys(
     config: &Config,
     sources: &[Source],
     draft: &mut Draft,
     report: &Report<'_>,
-) -> Result<(), RebuildError> {
+) -> Result<Vec<u32>, RebuildError> {
+    let mut destroyed = Vec::new();
     if raft_machine::named_keys::revision(&draft.view())? == 0 {
-        return Ok(());
+        return Ok(destroyed);
     }
     let master = |keyring: &KeyringContents| node_identity::master_keys::for_keyring(&config.node, keyring);
     let unknown = |why: &str| {
@@ -147,6 +156,10 @@ async fn update_named_keys(
     let warnings = match newest_keyring(sources, None, &master).await {
         Ok((Some(keyring), true)) => {
             let later = named_keys::of_keyring(&keyring)?;
+            let gone = later
+                .iter()
+                .filter(|(_, key)| key.state == NamedKeyState::Destroyed);
+            destroyed.extend(gone.map(|(_, key)| key.base));
             let mut warnings = named_keys::lost_rotations(draft, &later)?;
             warnings.extend(named_keys::carry(draft, later)?);
             warnings
@@ -157,7 +170,7 @@ async fn update_named_keys(
     for warning in warnings {
         (report.warn)(warning);
     }
-    Ok(())
+    Ok(destroyed)
 }
 
 fn update_classes(

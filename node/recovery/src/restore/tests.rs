@@ -87,3 +87,44 @@ async fn reports_only_rotations_after_the_backup() {
     assert!(warnings[0].contains("rotate late"), "{warnings:?}");
     world.shutdown().await;
 }
+
+#[tokio::test]
+async fn objects_under_an_unusable_named_key_are_lost_unless_it_was_destroyed() {
+    let world = World::new().await;
+    world.add_vault();
+    let name = KeyName::new("tenant").unwrap();
+    world.keys.create_named(&name, Some("transit")).await.unwrap();
+    Box::pin(world.put_under(&name, "one", &bytes(1, 5_000))).await;
+    let base = raft_machine::named_keys::all(&world.metadata.local()).unwrap()[0]
+        .1
+        .base;
+    let mut copy = world.handle().copy_state().await.unwrap();
+
+    let folder = tempfile::tempdir().unwrap();
+    let beginning = Beginning {
+        address: String::new(),
+        above: world.identity.incarnation.counter,
+    };
+    let (staging, _) = open_store(&folder).stage_restore(&mut copy, &beginning).unwrap();
+    drop(copy);
+    let catalog = Catalog::open(staging.scratch().unwrap()).unwrap();
+    let without_keys = node_config::Loader::new().text("test", "backends: [{name: memory, type: memory}]");
+    let config = without_keys.load().unwrap().config;
+    let listed = Vec::from_iter(world.backends.iter().map(|backend| backend.id));
+    let report = Report {
+        warn: &|_| {},
+        lost: &|loss| assert!(loss.to_string().contains("its named key"), "{loss}"),
+    };
+    for (destroyed, lost) in [(Vec::new(), 1), (vec![base], 0)] {
+        let totals = losses::list(
+            &config,
+            &world.metadata.local(),
+            &catalog,
+            &listed,
+            &destroyed,
+            &report,
+        );
+        assert_eq!(totals.unwrap().lost_versions, lost);
+    }
+    world.shutdown().await;
+}

@@ -1,6 +1,6 @@
 //! What the stored keys depend on, and which of them a set of master keys leaves unusable.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use node_crypto::keys::{KeyState, Keyring, KeyringContents, MasterEntry};
 use raft_types::named_key::{KeyName, NamedKeyRecord, NamedKeyState};
@@ -18,6 +18,8 @@ pub struct KeyInventory {
     pub damaged: BTreeSet<(u64, u32)>,
     /// The named keys that are in use, but cannot be unwrapped.
     pub unusable_named: Vec<String>,
+    /// The keys that their named key does not unwrap, by bucket id and version, with the `base` of that key.
+    pub locked_by_named: BTreeMap<(u64, u32), u32>,
     /// The named keys that need Vault.
     pub transit: Vec<(KeyName, NamedKeyRecord)>,
 }
@@ -29,7 +31,11 @@ impl KeyInventory {
         let mut missing = BTreeSet::new();
         for entry in &contents.keys {
             let id = (entry.bucket.0, entry.key.version.0);
-            match keyring.state(entry.key) {
+            let state = keyring.state(entry.key);
+            if entry.master.is_named() && matches!(state, Some(KeyState::Locked(_) | KeyState::Damaged)) {
+                inventory.locked_by_named.insert(id, entry.master.0);
+            }
+            match state {
                 Some(KeyState::Locked(parent)) => {
                     missing.insert(parent);
                     inventory.locked.extend((!parent.is_named()).then_some(id));
