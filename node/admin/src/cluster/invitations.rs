@@ -266,6 +266,14 @@ impl AdminService {
             uses: 1,
             lifetime_ms: WEEK_MS,
         };
+        let variables = Vec::from_iter(self.config.lock().cluster.file.variables.clone());
+        if !variables.is_empty() {
+            notes.push(format!(
+                "the inviting node reads {} from its environment. Where this machine's config.yaml had no variable, \
+                 it has received the value; put the variable there if the service has it",
+                variables.join(", ")
+            ));
+        }
         let mut bundle = self.bundle().await?;
         bundle.cluster.members.remove(&member.name);
         bundle.cluster.join_token = Some(self.issue_token(admin, token).await?.token);

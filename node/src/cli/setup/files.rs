@@ -17,7 +17,7 @@ use node_crypto::keys::held;
 use node_server::pki::{Authority, Existing, Subject, write_file};
 use serde_json::{Value, json};
 
-use super::{Error, Machine};
+use super::{Error, Machine, variables};
 
 /// The configuration that the package installs. It is overwritten without a copy.
 const SAMPLE: &str = include_str!("../../../../deploy/package/config.yaml");
@@ -250,6 +250,7 @@ impl Machine {
     /// Sets the keys that make the machine a member.
     fn configure(&self, config: &mut Value, member: &Member, bundle: &Bundle) -> Result<(), Error> {
         remove(config, "cluster", &["peers", "join", "discovery"]);
+        let own_encryption = config["encryption"].clone();
         // The master key may have been rotated while the machine was away.
         remove(
             config,
@@ -264,6 +265,15 @@ impl Machine {
             ],
         );
         if let Some(encryption) = bundle.node_keys.get("encryption") {
+            let mut encryption = encryption.clone();
+            let mut kept = variables::keep(&own_encryption, &mut encryption, "encryption");
+            // These get the paths of the received files below.
+            kept.retain(|path| FILES.iter().all(|(_, key)| path != key));
+            for path in kept {
+                eprintln!(
+                    "holdfast: {path} keeps its variable; check that the service has the current value"
+                );
+            }
             set(config, "encryption", encryption);
         }
         for (index, name, _) in bundle.previous_keys() {

@@ -3,6 +3,7 @@
 mod files;
 mod found;
 mod join;
+mod variables;
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf, absolute};
