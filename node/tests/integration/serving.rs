@@ -126,3 +126,24 @@ fn postgres_without_data_dir_is_a_status_problem() {
     let (_, status, errors) = output(&["admin", "--config", &path, "status"]);
     assert!(status.contains("persistent volume"), "{status}{errors}");
 }
+
+#[test]
+fn the_log_has_no_secret_from_a_url_or_a_rejected_file() {
+    let folder = TempDir::new().unwrap();
+    let endpoint = format!("http://{}/canary/v1/traces", free_address());
+    let tracing = format!("telemetry: {{tracing: {{enabled: true, http: true, endpoint: '{endpoint}'}}}}\n");
+    let path = file(&folder, &format!("{}{tracing}", served(&folder)));
+    let manager = Manager::in_folder(&folder);
+    let mut running = manager.serve(&folder, &path, &[]);
+    manager.until("READY=1");
+    fs::write(&path, "logging: {level: canary}\n").unwrap();
+    running.signal("HUP");
+    manager.until("READY=1");
+    running.signal("TERM");
+    let (_, _, log) = running.end();
+    assert!(
+        log.contains("exporting traces") && log.contains("logging.level"),
+        "{log}"
+    );
+    assert!(!log.contains("canary"), "{log}");
+}

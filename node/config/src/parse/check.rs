@@ -74,10 +74,14 @@ impl<'a> Check<'a> {
 
     fn unknown(&mut self, name: &str, raw: &Raw, keys: &'static [Key], path: &str) {
         let mut message = "is not a known key".to_owned();
-        if let Some(meant) = nearest(name, keys) {
+        // Without `: `, YAML reads a key and its value, which may be secret, as one key.
+        let before_value = name.split_once([':', '=', ' ']).map(|(key, _)| key);
+        if before_value.is_some() {
+            message.push_str("; separate a key from its value with a colon and a space");
+        } else if let Some(meant) = nearest(name, keys) {
             message.push_str(&format!("; did you mean {meant}?"));
         }
-        self.report(raw.tag(), &join(path, name), message);
+        self.report(raw.tag(), &join(path, before_value.unwrap_or(name)), message);
     }
 
     fn key(
@@ -266,6 +270,9 @@ impl<'a> Check<'a> {
                 }
                 read(form, expanded.as_deref().unwrap_or(text)).map_err(|why| match form {
                     Form::Secret | Form::Url => why,
+                    // A secret may stand in place of its section, or of the path of its file.
+                    Form::Section(_) | Form::Sections(_) => why,
+                    Form::Path | Form::Texts if path.ends_with("_file") || path.ends_with("_files") => why,
                     // What a variable holds may be secret; the file's own text is shown instead.
                     _ if expanded.is_some() => format!("the value of {} is invalid: {why}", shown(text)),
                     _ => format!("{} is invalid: {why}", shown(text)),

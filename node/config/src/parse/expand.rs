@@ -89,10 +89,10 @@ fn lookup(name: &str, environment: Environment<'_>) -> Result<String, ExpandErro
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
     {
-        return Err(ExpandError::Syntax(format!(
-            "${{{name}}} is not a valid environment variable reference (letters, digits and _ only; no \
-             defaults); write $$ for a literal dollar sign"
-        )));
+        // The text may be a default password, or a part of one.
+        let message = "${...} is not a valid environment variable reference (letters, digits and _ only; no \
+                       defaults); write $$ for a literal dollar sign";
+        return Err(ExpandError::Syntax(message.to_owned()));
     }
     environment(name).map_err(|error| {
         ExpandError::NoValue(match error {

@@ -3,5 +3,6 @@
 pub(crate) mod check;
 pub(crate) mod expand;
 mod nearest;
+mod redact;
 pub(crate) mod source;
 mod yaml;

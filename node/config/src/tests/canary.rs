@@ -39,11 +39,34 @@ fn no_problem_repeats_a_secret() {
         "users: [{access_key: two, secret_key: 'canary-${NONE}', allowed_buckets: ['*']}]",
         "encryption: {enabled: true, master_key: canary-not-base64}",
         "server: {listen_addr: '${BUCKET_SECRET_KEY}'}",
+        "users: ['two:canary']",
+        "users: 'two:canary'",
+        "ui: {admin_secret=canary}",
+        "ui: {admin_secret: '${NONE:-canary}'}",
+        "encryption: {enabled: true, master_key_file: canary}",
         "node_name: '${BUCKET_SECRET_KEY} '",
     ];
     for yaml in broken {
         let found = problems_beside_minimal(yaml);
         assert!(!found.is_empty(), "{yaml}");
         assert_clean(yaml, &found.join("\n"));
+    }
+}
+
+#[test]
+fn a_redacted_problem_quotes_nothing() {
+    for (yaml, expected) in [
+        (
+            "server: {root_health: canary}",
+            "server.root_health: <omitted> is invalid: expected true or false",
+        ),
+        ("server: {canary-zq81xw7}", "server.<omitted>: is not a known key"),
+        (
+            "server: {listen_adr: x}",
+            "server.listen_adr: is not a known key; did you mean listen_addr?",
+        ),
+    ] {
+        let found = load(&format!("{MINIMAL}{yaml}")).unwrap_err();
+        assert_eq!(found.iter().next().unwrap().redacted().to_string(), expected);
     }
 }

@@ -105,14 +105,11 @@ impl Running<'_> {
         let loaded = match raft_time::spawn_blocking(move || reload()).await {
             Ok(Ok(loaded)) => loaded,
             Ok(Err(problems)) => {
-                for problem in problems.iter() {
+                let problems = Vec::from_iter(problems.iter().map(|problem| problem.redacted().to_string()));
+                for problem in &problems {
                     tracing::error!(%problem, "reload failed; keeping the current configuration");
                 }
-                return Err(problems
-                    .iter()
-                    .map(ToString::to_string)
-                    .collect::<Vec<_>>()
-                    .join("; "));
+                return Err(problems.join("; "));
             }
             Err(error) => {
                 tracing::error!(%error, "reload failed; keeping the current configuration");

@@ -85,7 +85,8 @@ impl Logs {
                     ..
                 } = settings;
                 sampler.install();
-                tracing::info!(endpoint = %url, http = is_http, sample_rate = sampler.ratio, "exporting traces");
+                let endpoint = node_common::url_origin(&url.to_string());
+                tracing::info!(%endpoint, http = is_http, sample_rate = sampler.ratio, "exporting traces");
                 Ok(logs)
             }
             Ok(None) => Self::start(config.logging),
