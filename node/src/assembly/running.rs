@@ -18,6 +18,7 @@ use node_cluster::backup::markers::MarkerKeeper;
 use node_cluster::backup::shipper::Shipper;
 use node_cluster::settings::adopted::{Adopted, KeepAdopted};
 use node_cluster::settings::agreement::Agreed;
+use node_cluster::settings::logins;
 use node_cluster::settings::managed::LoadedConfig;
 use node_common::findings::Code;
 use node_config::{ClusterSettings, NodeConfig};
@@ -294,6 +295,9 @@ match agreed {
 
     fn reconfigure_node(&self, config: &NodeConfig) -> Result<(), ReconfigureError> {
         self.console.reconfigure(config.console.clone());
+        self.local_status
+            .set_logins(logins::fingerprints(config, &self.settings.agreement().secret));
+        let _configuring = self.keys.configuring.lock();
         let sources = node_identity::master_keys::load(config, self.keys.masters.domain);
         let sources = sources.map_err(|error| ReconfigureError::because(&error))?;
         self.keys

@@ -9,6 +9,7 @@ use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::stores::ConfiguredStores;
 use node_cluster::backup::Backup;
 use node_cluster::backup::shipper::Shipper;
+use node_cluster::settings::logins;
 use node_cluster::settings::managed::{LoadedConfig, keep_saved};
 use node_common::findings::Code;
 use node_config::{Config, EncryptionMode};
@@ -147,6 +148,8 @@ impl Context<'_> {
         let data_dir_problem = self.own.file.data_dir_warning.as_ref().map(ToString::to_string);
         self.local_status
             .set_problem(Code::DataDirDefault, data_dir_problem);
+        self.local_status
+            .set_logins(logins::fingerprints(self.local, &self.agreement.secret));
         if self.own.file.is_managed() {
             tasks.spawn(keep_saved(Arc::clone(&self.agreement), Arc::clone(config)));
         }

@@ -102,6 +102,9 @@ pub struct About {
     /// Equal for the `disks` that share a file system, also between the nodes of one machine.
     #[prost(btree_map = "string, string", tag = "32")]
     pub file_systems: BTreeMap<String, String>,
+    /// Keyed fingerprints of the admin logins in its file, by configuration key. Empty from releases up to 0.5.0.
+    #[prost(btree_map = "string, string", tag = "40")]
+    pub logins: BTreeMap<String, String>,
     /// What its jobs have done since it leads; nothing of a follower.
     #[prost(message, repeated, tag = "110")]
     pub jobs: Vec<JobReport>,

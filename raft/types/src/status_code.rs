@@ -407,6 +407,9 @@ catalogue! {
     KitMissing = "kit-missing", Note, after 0,
         "No recovery kit was written."
         => "Run `holdfast admin backups recovery-kit FILE`.";
+    LoginsDiffer = "logins-differ", Note, after 0,
+        "Nodes have different console logins or admin tokens, so a replaced one may still work."
+        => "Put the same text in every node's file, and reload.";
     UpgradeUnfinalized = "upgrade-unfinalized", Note, after 0,
         "A node supports a higher feature level than the active one."
         => "Upgrade every node, then run `holdfast admin cluster upgrade finalize`.";

@@ -60,8 +60,7 @@ impl BackgroundTask for FollowKeys {
             return Ok(());
         }
         self.reached = None;
-        let node = Arc::new(self.config.lock().node.clone());
-        let reached = Box::pin(self.follower.step(node, Arc::clone(&self.keys))).await?;
+        let reached = Box::pin(self.follower.step(&self.config, Arc::clone(&self.keys))).await?;
         self.reached = Some(reached);
         Ok(())
     }
@@ -115,7 +114,8 @@ impl Follower {
         })
     }
 
-    async fn step(&self, node: Arc<NodeConfig>, keys: Arc<BucketKeys>) -> Result<Wanted, Error> {
+    async fn step(&self, config: &LoadedConfig, keys: Arc<BucketKeys>) -> Result<Wanted, Error> {
+        let node = Arc::new(config.lock().node.clone());
         let wanted = self.wanted()?;
         let Ok(held) = Held::of(&node) else {
             return Ok(wanted);
@@ -139,10 +139,11 @@ impl Follower {
             let follower = self.clone();
             let wanted = wanted.clone();
             let node = Arc::clone(&node);
+            let config = Arc::clone(config);
             let keys = Arc::clone(&keys);
             move |held: &Held| {
                 follower.reload(held, &node)?;
-                update_masters(held, &node, &keys, &wanted)
+                update_masters(held, &config, &keys, &wanted)
             }
         };
         held.with(reload).await?;
@@ -225,7 +226,15 @@ impl Follower {
 }
 
 /// Marks the exposed master keys, deletes the dropped ones, and loads the rest.
-fn update_masters(held: &Held, node: &NodeConfig, keys: &BucketKeys, wanted: &Wanted) -> Result<(), Error> {
+fn update_masters(
+    held: &Held,
+    config: &LoadedConfig,
+    keys: &BucketKeys,
+    wanted: &Wanted,
+) -> Result<(), Error> {
+    // A reload may have come since this step began.
+    let _configuring = keys.configuring.lock();
+    let node = &config.lock().node.clone();
     let masters = &keys.masters;
     if let Some(row) = &wanted.row
         && row.is_fenced()
@@ -266,4 +275,42 @@ async fn end_old_certificate(held: &Held, marks: &[String]) -> Result<(), Error>
         held.with(Held::drop_old_authorities).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use node_config::{Loader, MasterKeySource};
+    use node_storage::testing::World;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_step_reads_the_master_key_of_a_concurrent_reload() {
+        let world = World::new().await;
+        let folder = tempfile::tempdir().unwrap();
+        let held = Held {
+            secret_file: folder.path().join("cluster.secret"),
+            master: None,
+            serves_tls: false,
+        };
+        // Neither file exists, so the error shows which one is read.
+        let with_key = |name: &str| {
+            let loader = Loader::new().text("test", "backends: [{name: disk, path: /srv}]");
+            let mut config = loader.load().unwrap().config;
+            config.node.master_key = Some(MasterKeySource::File(folder.path().join(name)));
+            config
+        };
+        let config = LoadedConfig::new(with_key("old.key").into());
+        let keys = &world.keys;
+        let error = std::thread::scope(|scope| {
+            let reload = keys.configuring.lock();
+            let step = scope.spawn(|| update_masters(&held, &config, keys, &Wanted::default()));
+            let reloaded = with_key("new.key");
+            *config.lock() = reloaded;
+            drop(reload);
+            chain(&*step.join().unwrap().unwrap_err())
+        });
+        assert!(error.contains("new.key"), "{error}");
+        world.finish().await;
+    }
 }

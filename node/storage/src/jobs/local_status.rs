@@ -53,6 +53,7 @@ pub struct LocalNodeStatus {
     problems: Mutex<BTreeMap<FindingKey, (Instant, String)>>,
     /// Node-local keys that were reloaded and take effect at the next start.
     awaiting_restart: Mutex<Vec<String>>,
+    logins: Mutex<BTreeMap<String, String>>,
     /// What its jobs do.
     pub job_status: Arc<JobStatusRegistry>,
 }
@@ -77,6 +78,7 @@ impl LocalNodeStatus {
             is_managed: false,
             problems: Mutex::default(),
             awaiting_restart: Mutex::default(),
+            logins: Mutex::default(),
             job_status: Arc::default(),
         }
     }
@@ -105,6 +107,11 @@ impl LocalNodeStatus {
     /// The revision of the settings in effect on this node.
     pub(super) fn settings_revision(&self) -> u64 {
         self.settings.load().revision
+    }
+
+    /// Sets [`About::logins`].
+    pub fn set_logins(&self, fingerprints: BTreeMap<String, String>) {
+        *self.logins.lock() = fingerprints;
     }
 
     pub fn set_awaiting_restart(&self, keys: Vec<String>) {
@@ -157,6 +164,7 @@ impl LocalNodeStatus {
             disks: self.disks(),
             file_systems: self.file_systems(),
             is_managed: self.is_managed,
+            logins: self.logins.lock().clone(),
             clock_ms: SystemClock.now().0,
             s3_address: self.s3_address.clone(),
             settings_revision: settings.revision,

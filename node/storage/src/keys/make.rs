@@ -143,6 +143,9 @@ pub struct BucketKeys {
     set: ArcSwap<KeySet>,
     /// The position that `set` reflects. Locked during a reload, so that an older set never replaces a newer one.
     loaded: parking_lot::Mutex<Option<StatePosition>>,
+    /// Locked from reading a node's configuration until its master keys are in use, so that those of an older
+    /// configuration never replace those of a reload.
+    pub configuring: parking_lot::Mutex<()>,
     pub(super) making: tokio::sync::Mutex<()>,
     pub(super) holders: Holders,
     /// The number of ended quarantines whose keyrings this process has cleaned up. The metadata does not record whether
@@ -203,6 +206,7 @@ impl BucketKeys {
             masters,
             set: ArcSwap::from_pointee(set),
             loaded: parking_lot::Mutex::new(Some(view.position())),
+            configuring: parking_lot::Mutex::new(()),
             making: tokio::sync::Mutex::new(()),
             holders: Holders::default(),
             cleared_quarantines: AtomicUsize::new(0),

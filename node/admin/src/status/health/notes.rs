@@ -1,8 +1,11 @@
 //! Findings that an operator should know of, but that leave the cluster healthy.
 
+use std::collections::BTreeMap;
+
 use api_admin::proto::Health;
 use node_common::findings::{Code, Finding, Protection, sentences};
 use node_storage::jobs::scrubs_in_full;
+use node_storage::node_report::About;
 use raft_types::records::BackendState;
 
 use super::Findings;
@@ -17,6 +20,12 @@ impl Findings<'_> {
             self.scrubbed_providers();
         }
         self.unfinalized_upgrade();
+        let facts = self.facts;
+        let reports = facts
+            .nodes
+            .iter()
+            .filter_map(|(id, node)| Some((node.name.as_str(), facts.about(*id)?)));
+        self.list.extend(differing_logins(reports));
     }
 
     pub(crate) fn protection(&self) -> Protection {
@@ -67,6 +76,33 @@ impl Findings<'_> {
     }
 }
 
+/// Groups the nodes by each login's fingerprint. A node without that login accepts no old secret, so it does not count.
+fn differing_logins<'a>(reports: impl Iterator<Item = (&'a str, &'a About)>) -> Vec<Finding> {
+    let mut logins: BTreeMap<&String, BTreeMap<&String, Vec<&str>>> = BTreeMap::new();
+    for (node, about) in reports {
+        for (key, fingerprint) in &about.logins {
+            logins
+                .entry(key)
+                .or_default()
+                .entry(fingerprint)
+                .or_default()
+                .push(node);
+        }
+    }
+    logins.retain(|_, versions| versions.len() > 1);
+    let notes = logins.into_iter().map(|(key, versions)| {
+        let mut groups: Vec<_> = versions.values().map(|nodes| nodes.join(", ")).collect();
+        groups.sort();
+        let what = format!(
+            "the admin login ({key}) on {}, so a replaced one may still work; put the same text in every node's file, \
+             and reload",
+            groups.join(" differs from that on ")
+        );
+        Finding::new(Code::LoginsDiffer, what).about(key)
+    });
+    notes.collect()
+}
+
 fn of_figures(health: &Health) -> Vec<Finding> {
     let mut notes = Vec::new();
     if health.has_single_replica() {
@@ -104,6 +140,23 @@ fn of_figures(health: &Health) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn nodes_with_another_login_are_named() {
+        let [old, new] = ["old", "new"].map(|fingerprint| About {
+            logins: [("ui.admin_secret".to_owned(), fingerprint.to_owned())].into(),
+            ..About::default()
+        });
+        let without = About::default();
+        assert!(differing_logins([("a", &new), ("b", &new), ("c", &without)].into_iter()).is_empty());
+        let note = differing_logins([("a", &new), ("b", &old), ("c", &old)].into_iter()).remove(0);
+        assert!(
+            note.what.contains("on a differs from that on b, c"),
+            "{}",
+            note.what
+        );
+        assert!(!note.code.is_problem());
+    }
 
     #[test]
     fn each_figure_gives_its_note() {
