@@ -43,6 +43,10 @@ mod values;
 
 pub use compat::BucketPolicy;
 pub use load::document::data_dir;
+#[doc(hidden)]
+pub use load::file_edit::FileEdit;
+#[doc(hidden)]
+pub use load::key_limits::access_keys;
 pub use load::revision::{SettingsFile, merge};
 #[doc(hidden)]
 pub use load::three_way::merge_changes;

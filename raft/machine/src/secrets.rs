@@ -17,11 +17,17 @@ pub fn replacement(tables: &impl ReadTables) -> Result<Option<Replacement>, Faul
     rows::get(tables, &ReplacementKey {})
 }
 
-/// The last configuration file that this incarnation accepted, while a node has it. Otherwise no node could edit it.
+/// The last configuration file that was accepted, while a node has it. Otherwise no node could edit it.
 pub fn settings_file(tables: &impl ReadTables) -> Result<Option<SettingsFile>, Fault> {
     let nodes = queries::nodes(tables)?;
-    let file = rows::get(tables, &SettingsFileKey {})?;
+    let file = last_settings_file(tables)?;
     Ok(file.filter(|file| nodes.iter().any(|(_, node)| node.seen == Some(file.fingerprint))))
+}
+
+/// The last accepted file, even if no node has it.
+#[doc(hidden)]
+pub fn last_settings_file(tables: &impl ReadTables) -> Result<Option<SettingsFile>, Fault> {
+    rows::get(tables, &SettingsFileKey {})
 }
 
 /// Whether a credential is revoked or exposed.

@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use openraft::EntryPayload;
-use raft_machine::apply::RecoveryStep;
+use raft_machine::apply::{RecoveryStep, Revocation};
 use raft_types::commands::{Adopt, BeginRebuild};
 use raft_types::current::{Envelope, Outcome, Proposal as Command};
 use raft_types::{MillisUtc, Record, Released};
@@ -85,16 +85,23 @@ impl Store {
         state: StateStore,
         beginning: &Beginning,
     ) -> Result<Rebuilding, Error> {
+        let accepted = raft_machine::secrets::last_settings_file(&state.view());
+        let accepted = accepted.map_err(|fault| Error::NewLife(fault.to_string()))?;
         let begun = stage.begin_life(&state, &self.name, self.disk_id(), beginning)?;
         // Cluster time stands still until the node runs.
         let now = MillisUtc(0);
-        Ok(Rebuilding {
+        let mut staged = Rebuilding {
             state,
             stage,
             begun,
             now,
             store: self,
-        })
+        };
+        // Beginning an incarnation deletes this row, which tells a file's access keys from an admin's.
+        if let Some(file) = accepted {
+            staged.recover(RecoveryStep::Revoke(Box::new(Revocation::AcceptedFile(file))))?;
+        }
+        Ok(staged)
     }
 
     /// Begins to rebuild a cluster in this empty directory, on the state of a backup or on none. Returns the state of

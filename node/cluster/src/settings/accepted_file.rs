@@ -1,16 +1,24 @@
 //! Merges an edit of the last accepted configuration file into the settings, which an admin may have changed since.
 
-use node_config::{ClusterSettings, merge_changes};
-use node_crypto::Purpose;
-use raft_machine::secrets::settings_file;
+use node_config::{ClusterSettings, FileEdit};
+use node_crypto::{Purpose, SEALED_OVERHEAD};
+use raft_machine::secrets::{last_settings_file, settings_file};
 use raft_machine::{Fault, queries};
 use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::limits::SETTINGS_SIZE;
 use raft_types::records::SettingsRecord;
-use raft_types::secrets::{ChangeSecrets, ReportFile};
+use raft_types::secrets::{ChangeSecrets, ReportFile, SettingsFile};
 use serde_json::Value as Json;
 
 use super::agreement::{Agreement, SettingsError};
+use super::inherited_keys::InheritedKeys;
+
+/// The result of merging a file's edit.
+struct Merged {
+    settings: ClusterSettings,
+    warnings: Vec<String>,
+    inherited: InheritedKeys,
+}
 
 impl Agreement {
     /// Whether an edit of such a file is merged into the settings.
@@ -36,21 +44,27 @@ impl Agreement {
 
     async fn try_report(&self, own: &ClusterSettings) -> Result<(), SettingsError> {
         let present = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
-        let Some(merged) = self.merged(&present, own)? else {
-            return self.send(self.report(own, false)?).await;
+        let Some(Merged {
+            settings: merged,
+            warnings,
+            inherited,
+        }) = self.merged(&present, own)?
+        else {
+            return self.send(self.report(own)).await;
         };
         let is_own = merged.document() == own.document();
         let refused = |error: SettingsError| if is_own { error } else { error.of_merge() };
         self.validate(&merged).map_err(refused)?;
         Box::pin(self.prepare(&merged)).await.map_err(refused)?;
-        let mut report = self.report(own, true)?;
-        if own.document().len() + merged.document().len() > SETTINGS_SIZE {
+        let mut report = self.acceptance(own, &inherited)?;
+        if own.document().len() + inherited.encode().len() + merged.document().len() > SETTINGS_SIZE {
             // Too large for one command. After a crash in between, the merge is repeated and changes nothing.
             self.replace(&present, &merged).await?;
         } else {
             report.settings = Some(self.with_declarations(self.replacement(&present, &merged)?, &merged));
         }
         self.send(report).await?;
+        log_warnings(&warnings);
         tracing::info!("updated the cluster settings from this node's configuration file");
         Ok(())
     }
@@ -60,7 +74,7 @@ impl Agreement {
         &self,
         present: &SettingsRecord,
         own: &ClusterSettings,
-    ) -> Result<Option<ClusterSettings>, SettingsError> {
+    ) -> Result<Option<Merged>, SettingsError> {
         let view = self.metadata.local();
         let accepted = settings_file(&view)?;
         let base = accepted
@@ -71,20 +85,53 @@ impl Agreement {
         }
         let has_admin_changes = ![base, self.fingerprint(own)].contains(&present.fingerprint);
         let Some(accepted) = accepted.filter(|_| has_admin_changes) else {
-            return Ok(Some(own.clone()));
+            return Ok(Some(Merged {
+                settings: own.clone(),
+                warnings: Vec::new(),
+                inherited: InheritedKeys::default(),
+            }));
         };
-        let opened = self.secret.open(Purpose::Settings, &base.0, &accepted.content);
-        let document = opened.map_err(SettingsError::Secret)?;
-        let old = ClusterSettings::read(std::str::from_utf8(&document)?)?.to_json()?;
-        let new = own.to_json()?;
-        let merged = self.open(present)?.edited(|json| apply_changes(json, &old, &new));
-        merged
-            .map(Some)
-            .map_err(|problems| SettingsError::from(problems).of_merge())
+        let (old, mut inherited) = self.open_file(&accepted)?;
+        let current = self.open(present)?;
+        let mut edit = FileEdit {
+            old,
+            new: own.to_json()?,
+        };
+        inherited.extend_edit(&mut edit, &current.to_json()?);
+        let (settings, warnings) = edit
+            .reconcile(&current)
+            .map_err(|problems| SettingsError::from(problems).of_merge())?;
+        inherited.prune(&settings.to_json()?, &edit.new);
+        Ok(Some(Merged {
+            settings,
+            warnings,
+            inherited,
+        }))
+    }
+
+    fn open_file(&self, file: &SettingsFile) -> Result<(Json, InheritedKeys), SettingsError> {
+        let opened = self
+            .secret
+            .open(Purpose::Settings, &file.fingerprint.0, &file.content);
+        let stored = opened.map_err(SettingsError::Secret)?;
+        let (document, inherited) = InheritedKeys::split(std::str::from_utf8(&stored)?);
+        Ok((ClusterSettings::read(document)?.to_json()?, inherited))
+    }
+
+    /// What `own` inherits from an accepted file that no node has.
+    fn inherited_by(&self, own: &ClusterSettings) -> Result<InheritedKeys, SettingsError> {
+        // A single node may have replaced the secret that sealed it.
+        let earlier = last_settings_file(&self.metadata.local())?.and_then(|file| self.open_file(&file).ok());
+        let Some((earlier, mut inherited)) = earlier else {
+            return Ok(InheritedKeys::default());
+        };
+        inherited.add(&earlier);
+        inherited.prune(&self.present()?.1.to_json()?, &own.to_json()?);
+        Ok(inherited)
     }
 
     /// Accepts a first file, once it equals the settings or every node has it. The settings stay as they are.
-    pub(super) async fn seed(&self, own: &ClusterSettings) -> Result<(), SettingsError> {
+    pub async fn seed(&self, own: &ClusterSettings) -> Result<(), SettingsError> {
         if own.file.is_standalone {
             return Box::pin(self.accept_generated(own)).await;
         }
@@ -95,8 +142,9 @@ impl Agreement {
         let settings = queries::settings(&self.metadata.local())?.map(|row| row.fingerprint);
         let nodes = queries::nodes(&self.metadata.local())?;
         if settings == fingerprint || nodes.iter().all(|(_, node)| node.seen == fingerprint) {
+            let report = self.acceptance(own, &self.inherited_by(own)?)?;
             // It is rejected if another node's file came first.
-            let command = ChangeSecrets::ReportFile(self.report(own, true)?).command();
+            let command = ChangeSecrets::ReportFile(report).command();
             self.metadata.execute(command).await?;
         }
         Ok(())
@@ -118,7 +166,7 @@ impl Agreement {
                 settings: None,
             })
         });
-        let current = self.report(own, true)?;
+        let current = self.acceptance(own, &InheritedKeys::default())?;
         for report in previous.into_iter().chain([current]) {
             // A rejection must not keep the node from starting. The next call tries again.
             let command = ChangeSecrets::ReportFile(report).command();
@@ -127,14 +175,35 @@ impl Agreement {
         Ok(())
     }
 
-    fn report(&self, own: &ClusterSettings, accepts: bool) -> Result<Box<ReportFile>, SettingsError> {
-        let fingerprint = self.fingerprint(own);
-        Ok(Box::new(ReportFile {
+    fn report(&self, own: &ClusterSettings) -> Box<ReportFile> {
+        Box::new(ReportFile {
             node: self.node,
-            fingerprint,
-            content: accepts.then(|| self.seal(own, fingerprint)).transpose()?,
+            fingerprint: self.fingerprint(own),
+            content: None,
             settings: None,
-        }))
+        })
+    }
+
+    /// A report that makes `own` the accepted file.
+    fn acceptance(
+        &self,
+        own: &ClusterSettings,
+        inherited: &InheritedKeys,
+    ) -> Result<Box<ReportFile>, SettingsError> {
+        let mut stored = [own.document(), inherited.encode().as_bytes()].concat();
+        if stored.len() + SEALED_OVERHEAD > SETTINGS_SIZE {
+            tracing::warn!(
+                "the settings hold too many keys of an earlier file to track; `holdfast admin status` lists them, and \
+                 `holdfast admin cluster settings apply` removes them"
+            );
+            stored.truncate(own.document().len());
+        }
+        let mut report = self.report(own);
+        let sealed = self
+            .secret
+            .seal(Purpose::Settings, &report.fingerprint.0, &stored);
+        report.content = Some(sealed.map_err(SettingsError::Seal)?.into());
+        Ok(report)
     }
 
     async fn send(&self, report: Box<ReportFile>) -> Result<(), SettingsError> {
@@ -150,11 +219,11 @@ impl Agreement {
     }
 }
 
-pub(super) fn apply_changes(settings: &mut Json, old: &Json, new: &Json) {
-    for entry in merge_changes(settings, old, new) {
+pub(super) fn log_warnings(warnings: &[String]) {
+    for warning in warnings {
         tracing::warn!(
-            entry,
-            "the configuration file changes an entry that an admin has deleted; it stays deleted"
+            warning = warning.as_str(),
+            "the configuration file's edit affects an admin's change"
         );
     }
 }

@@ -121,11 +121,8 @@ impl Adopted {
         let is_partial = file.file.is_managed() || file.file.is_standalone;
         let is_in_step = is_partial && self.settings_status.load().drift.is_empty();
         let is_accepted = self.agreement.is_accepted(file).map_err(SettingsError::from)?;
-        Ok(if is_in_step || is_accepted {
-            Agreed::Own
-        } else {
-            agreed
-        })
+        let is_applied = is_in_step || is_accepted || self.agreement.has_edit_of(&file.file);
+        Ok(if is_applied { Agreed::Own } else { agreed })
     }
 
     /// Applies the cluster settings if they differ from those in use.
@@ -161,21 +158,12 @@ impl Adopted {
         self.admission.send_replace(admission_under(&present));
         // The buckets were created before the settings were proposed, but an owner may have deleted one since.
         buckets::ensure(&self.agreement.metadata, &present).await?;
-        let source = &texts.file.file;
-        // Only the keys that a managed file or the environment sets can differ.
-        let partial = if source.is_managed() {
-            present.with_keys(&source.cluster_keys).ok()
-        } else if source.is_standalone {
-            present.edited(|json| standalone::overlay(json, source)).ok()
-        } else {
-            None
-        };
-        let drift = present.changes_to(partial.as_ref().unwrap_or(&texts.file))?;
+        let drift = drift(&present, &texts.file)?;
         let later = texts.started_with.changes_to(&present)?;
         let later = later.into_iter().filter(|change| change.at_restart);
         self.settings_status.store(Arc::new(SettingsStatus {
             revision,
-            drift: drift.into_iter().map(as_drift).collect(),
+            drift,
             awaiting_restart: later.map(|change| change.key).collect(),
         }));
         tracing::info!(revision, "applied cluster settings");
@@ -193,6 +181,41 @@ fn admission_under(settings: &ClusterSettings) -> Admission {
             backend.name
         )),
     }
+}
+
+/// Where a node's file differs from the settings. Of a managed file or the environment, only the given keys count.
+fn drift(present: &ClusterSettings, file: &ClusterSettings) -> Result<Vec<Drift>, Problems> {
+    let source = &file.file;
+    let partial = if source.is_managed() {
+        match present.with_keys(&source.cluster_keys) {
+            Ok(partial) => Some(partial),
+            // Other settings may depend on an entry that the file's list lacks.
+            Err(_) => return Ok(conflicting_sections(present, &source.cluster_keys)),
+        }
+    } else if source.is_standalone {
+        present.edited(|json| standalone::overlay(json, source)).ok()
+    } else {
+        None
+    };
+    let changes = present.changes_to(partial.as_ref().unwrap_or(file))?;
+    Ok(changes.into_iter().map(as_drift).collect())
+}
+
+/// Compares each top-level key on its own, for `keys` that are invalid together with the settings.
+fn conflicting_sections(present: &ClusterSettings, keys: &serde_json::Value) -> Vec<Drift> {
+    let mut found = Vec::new();
+    for (key, value) in keys.as_object().into_iter().flatten() {
+        let alone = present.edited(|json| node_config::merge(&mut json[key], value));
+        match alone.and_then(|alone| present.changes_to(&alone)) {
+            Ok(changes) => found.extend(changes.into_iter().map(as_drift)),
+            Err(_) => found.push(Drift {
+                key: key.clone(),
+                cluster: Some("different".to_owned()),
+                file: Some("set".to_owned()),
+            }),
+        }
+    }
+    found
 }
 
 fn as_drift(change: SettingChange) -> Drift {

@@ -6,6 +6,7 @@
 //! stale file never wins. A node whose file differs uses the cluster settings and reports the drift.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use node_config::{ClusterSettings, Problems};
@@ -58,7 +59,7 @@ pub enum SettingsError {
     Problems(#[from] Problems),
     /// The changes of a file and those of an admin are invalid together.
     #[error(
-        "this file's changes conflict with an admin's; correct the file, using `holdfast admin cluster settings show`"
+        "this file's changes conflict with the cluster settings; correct the file, using `holdfast admin cluster settings show`"
     )]
     Conflict(#[source] Box<Self>),
     /// The settings omit a backend that holds data.
@@ -173,6 +174,7 @@ impl Agreement {
     pub async fn reach_at_start(&self, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
         match Box::pin(self.reach(own)).await {
             Err(error @ SettingsError::Conflict(_)) => {
+                own.file.has_conflict.store(true, Ordering::Relaxed);
                 tracing::error!(
                     error = chain(&error),
                     "cannot apply this node's file; using the cluster settings"

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use node_common::findings::Code;
-use node_config::{ClusterSettings, Config, SavedCluster, merge, merge_changes};
+use node_config::{ClusterSettings, Config, FileEdit, FileSource, SavedCluster};
 use node_server::lifecycle::AssembleError;
 use node_server::pki::{Existing, write_file};
 use node_storage::jobs::{BackgroundTask, LocalNodeStatus, StepError, next_tick};
@@ -13,7 +14,7 @@ use parking_lot::Mutex;
 use raft_machine::queries;
 use raft_types::keys::Table;
 
-use super::accepted_file::apply_changes;
+use super::accepted_file::log_warnings;
 use super::agreement::{Agreed, Agreement, SettingsError};
 
 const SAVE_INTERVAL: Duration = Duration::from_millis(250);
@@ -38,11 +39,6 @@ impl Agreement {
         if queries::node(&self.metadata.local(), self.node)?.is_none_or(|node| node.seen.is_none()) {
             self.offer(&present, self.fingerprint(&present)).await?;
         }
-        let agrees = |keys| {
-            present
-                .with_keys(keys)
-                .is_ok_and(|wanted| wanted.document() == present.document())
-        };
         let has_buckets = |keys: &serde_json::Value| keys.get("buckets").is_some();
         let had_buckets = own.file.saved.file_keys.as_ref().is_some_and(has_buckets);
         if had_buckets && !has_buckets(&own.file.cluster_keys) && !present.declared_buckets.is_empty() {
@@ -51,23 +47,36 @@ impl Agreement {
                  the cluster settings; remove them with `holdfast admin cluster settings apply`"
             );
         }
-        if own.file.saved.file_keys.as_ref().is_some_and(agrees) && !agrees(&own.file.cluster_keys) {
-            self.edit(|json| merge(json, &own.file.cluster_keys)).await?;
-        } else if let Some(old) = &own.file.saved.file_keys {
-            // Deleting a key changes nothing.
-            let mut new = old.clone();
-            merge(&mut new, &own.file.cluster_keys);
-            let has_no_effect = |from: &serde_json::Value, to: &serde_json::Value| {
-                let merged = present.edited(|json| drop(merge_changes(json, from, to)));
-                merged.is_ok_and(|merged| merged.document() == present.document())
-            };
-            if has_no_effect(&new, old) && !has_no_effect(old, &new) {
-                Box::pin(self.edit(|json| apply_changes(json, old, &new)))
-                    .await
-                    .map_err(SettingsError::of_merge)?;
+        loop {
+            match Box::pin(self.apply_edit(&own.file)).await {
+                Ok(()) => return Ok(Agreed::Others(Box::new(self.present()?.1))),
+                Err(SettingsError::Changed) => {}
+                Err(error) => return Err(error.of_merge()),
             }
         }
-        Ok(Agreed::Others(Box::new(self.present()?.1)))
+    }
+
+    async fn apply_edit(&self, file: &FileSource) -> Result<(), SettingsError> {
+        let row = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
+        let present = self.open(&row)?;
+        let Some(edit) = edit_of(file, &present) else {
+            return Ok(());
+        };
+        if edit.is_in_effect(&present) || edit.is_stale(&present)? {
+            return Ok(());
+        }
+        let (merged, warnings) = edit.reconcile(&present)?;
+        self.validate(&merged)?;
+        Box::pin(self.prepare(&merged)).await?;
+        self.replace(&row, &merged).await?;
+        log_warnings(&warnings);
+        Ok(())
+    }
+
+    /// Whether a managed file has changed since it was last loaded, and the settings have those changes.
+    pub(super) fn has_edit_of(&self, file: &FileSource) -> bool {
+        self.present()
+            .is_ok_and(|(_, present)| edit_of(file, &present).is_some_and(|edit| edit.is_in_effect(&present)))
     }
 
     /// What a machine without metadata must know of the cluster. `own` are the settings of this node's file.
@@ -92,6 +101,11 @@ impl Agreement {
             ..SavedCluster::default()
         })
     }
+}
+
+fn edit_of(file: &FileSource, present: &ClusterSettings) -> Option<FileEdit> {
+    let edit = FileEdit::partial(present, file.saved.file_keys.as_ref()?, &file.cluster_keys);
+    (edit.old != edit.new).then_some(edit)
 }
 
 /// Returns the task that rewrites `cluster.settings_file` whenever the settings, the members or the node's own file
@@ -152,9 +166,14 @@ async fn save(agreement: &Agreement, own: &ClusterSettings) -> Result<(), Assemb
     let Some(path) = own.file.settings_file.clone() else {
         return Ok(());
     };
+    let file_keys = if own.file.has_conflict.load(Ordering::Relaxed) {
+        own.file.saved.file_keys.clone()
+    } else {
+        Some(own.file.cluster_keys.clone())
+    };
     let saved = SavedCluster {
         founders: own.file.saved.founders.clone(),
-        file_keys: Some(own.file.cluster_keys.clone()),
+        file_keys,
         ..agreement.describe(own)?
     };
     let text = saved.seal(&agreement.secret)?;

@@ -6,6 +6,7 @@ pub mod agreement;
 pub mod buckets;
 mod declarations;
 pub mod history;
+mod inherited_keys;
 pub mod logins;
 pub mod managed;
 mod moved_disks;

@@ -3,15 +3,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use serde_json::{Map, Value as Json};
+use serde_json::{Map, Value as Json, json};
 
+use super::file_edit::FileEdit;
 use crate::render::effective::written;
 use crate::render::statement::works;
 use crate::schema::field::FromSection;
 use crate::schema::tree::{Origin, Section, Value};
 use crate::schema::{Form, RootKeys, Scope};
 use crate::settings::managed::{FileSource, SavedCluster};
-use crate::{ClusterSettings, Config, JoinConfig, NodeConfig, Problem, Secret, TokenSource};
+use crate::{
+    ClusterSettings, Config, JoinConfig, NodeConfig, Problem, Problems, Secret, TokenSource, Warning,
+};
 
 /// Completes `config` from `cluster.settings_file`, and records what its own file sets.
 pub(super) fn complete(
@@ -19,6 +22,7 @@ pub(super) fn complete(
     tree: &Section,
     is_standalone: bool,
     variables: BTreeSet<String>,
+    warnings: &mut Vec<Warning>,
 ) -> Result<(), Vec<Problem>> {
     let root = RootKeys::from_section(tree);
     let key = &root.cluster.settings_file;
@@ -58,14 +62,48 @@ pub(super) fn complete(
         }
         // Otherwise the node has no settings until it has reached its cluster.
         if !saved.settings.is_empty() || tree.gives("backends") {
-            let mut json = yaml_serde::from_str(&saved.settings).unwrap_or_default();
-            crate::merge(&mut json, &file.cluster_keys);
-            config.cluster = ClusterSettings::read(&json.to_string())
+            config.cluster = offline_settings(saved, &file.cluster_keys, warnings)
                 .map_err(|problems| Vec::from_iter(problems.iter().cloned()))?;
         }
     }
     config.cluster.file = Arc::new(file);
     Ok(())
+}
+
+/// The settings for use without a cluster: the saved ones, with what has changed in the file since they were saved.
+fn offline_settings(
+    saved: &SavedCluster,
+    keys: &Json,
+    warnings: &mut Vec<Warning>,
+) -> Result<ClusterSettings, Problems> {
+    if saved.settings.is_empty() {
+        return ClusterSettings::read(&keys.to_string());
+    }
+    let current = ClusterSettings::read(&saved.settings)?;
+    let edit = match &saved.file_keys {
+        Some(old) => FileEdit::partial(&current, old, keys),
+        None => FileEdit::adding(keys),
+    };
+    let problems = match edit.reconcile(&current) {
+        Ok((settings, _)) => return Ok(settings),
+        Err(problems) if saved.is_founded => problems,
+        Err(problems) => return Err(problems),
+    };
+    // An admin's change must not keep the node from starting, and a restore may need the file's new credentials.
+    warnings.extend(problems.iter().map(|problem| Warning {
+        path: problem.path.clone(),
+        message: format!(
+            "{}; this file's edit conflicts with the cluster settings, and is not applied",
+            problem.message
+        ),
+    }));
+    let backends = FileEdit {
+        old: json!({"backends": edit.old["backends"]}),
+        new: json!({"backends": edit.new["backends"]}),
+    };
+    Ok(backends
+        .reconcile(&current)
+        .map_or(current, |(settings, _)| settings))
 }
 
 #[allow(deprecated, reason = "callers of release 0.4.0 can read these fields")]
@@ -131,4 +169,52 @@ fn given(section: &Section, selects: &dyn Fn(Scope) -> bool) -> Map<String, Json
         found.insert(key.name.to_owned(), json);
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An admin has added the issuer `ci` and its role.
+    const SETTINGS: &str = "
+backends: [{name: cloud, endpoint: 'https://s3.test', bucket: b, access_key_id: ID, secret_access_key: old}]
+oidc:
+  issuers: [{name: corp, url: 'https://corp.test', audiences: [s3]}, {name: ci, url: 'https://ci.test', audiences: [s3]}]
+  roles: [{name: build, issuer: ci, conditions: [{claim: sub, values: [x]}], actions: [read]}]
+";
+
+    fn saved(file_keys: &Json) -> SavedCluster {
+        SavedCluster {
+            settings: SETTINGS.to_owned(),
+            is_founded: true,
+            file_keys: Some(file_keys.clone()),
+            ..SavedCluster::default()
+        }
+    }
+
+    #[test]
+    fn an_unchanged_file_changes_nothing() {
+        let current = ClusterSettings::read(SETTINGS).unwrap();
+        let corp = current.to_json().unwrap()["oidc"]["issuers"][0].take();
+        let keys = json!({"oidc": {"issuers": [corp]}});
+        let mut warnings = Vec::new();
+        let settings = offline_settings(&saved(&keys), &keys, &mut warnings).unwrap();
+        assert_eq!(settings.document(), current.document());
+        assert!(warnings.is_empty());
+    }
+
+    #[test]
+    fn new_credentials_apply_despite_a_conflict() {
+        let old: Json = yaml_serde::from_str(SETTINGS).unwrap();
+        let mut keys = json!({"backends": old["backends"], "oidc": {"issuers": [old["oidc"]["issuers"][0]]}});
+        keys["backends"][0]["secret_access_key"] = "new".into();
+        let mut warnings = Vec::new();
+        let settings = offline_settings(&saved(&old), &keys, &mut warnings).unwrap();
+        assert_eq!(
+            settings.to_json().unwrap()["backends"][0]["secret_access_key"],
+            "new"
+        );
+        assert_eq!(settings.oidc.issuers.len(), 2);
+        assert!(!warnings.is_empty());
+    }
 }

@@ -2,6 +2,8 @@
 
 mod credentials;
 pub(crate) mod document;
+pub(crate) mod file_edit;
+pub(crate) mod key_limits;
 mod managed;
 pub(crate) mod revision;
 pub(crate) mod three_way;
@@ -201,9 +203,10 @@ impl Loader {
         warnings.extend(more);
         if let Some(config) = &mut config {
             if problems.is_empty() {
-                problems = managed::complete(config, &root, self.is_standalone, variables.take())
-                    .err()
-                    .unwrap_or_default();
+                problems =
+                    managed::complete(config, &root, self.is_standalone, variables.take(), &mut warnings)
+                        .err()
+                        .unwrap_or_default();
             }
             problems.extend(too_long(config.cluster.document().len()));
             let around = look_around(config);

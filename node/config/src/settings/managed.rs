@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -45,6 +46,8 @@ pub struct FileSource {
     pub settings_file: Option<PathBuf>,
     /// Its content; the default while it does not exist.
     pub saved: SavedCluster,
+    /// Set if the node has started without its file's edit. `saved.file_keys` then stays the base of the next edit.
+    pub has_conflict: AtomicBool,
     /// Why the default `data_dir` may not be persistent.
     pub data_dir_warning: Option<crate::Warning>,
     /// Whether `holdfast serve DIR` has generated the keys from the environment.

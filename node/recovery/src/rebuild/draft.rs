@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use node_storage::rows;
 use raft::{NewLife, Rebuilding, View};
-use raft_machine::apply::RecoveryStep;
+use raft_machine::apply::{RecoveryStep, Revocation};
 use raft_machine::queries;
 use raft_types::commands::{Adopt, NewFinding, Release};
 use raft_types::current::{Feature, Outcome, Rejection};
@@ -49,6 +49,18 @@ impl Draft {
             what: what.to_string(),
             rejection,
         })
+    }
+
+    /// Keeps the accepted configuration file of `source`, so that a rotation in a node's file can end that file's keys.
+    pub(crate) fn keep_accepted_file(&mut self, source: &View) -> Result<(), RebuildError> {
+        let Some(file) = raft_machine::secrets::last_settings_file(source)? else {
+            return Ok(());
+        };
+        if !queries::has_feature(&self.view(), Feature::Secrets)? {
+            return Ok(());
+        }
+        let step = RecoveryStep::Revoke(Box::new(Revocation::AcceptedFile(file)));
+        self.apply(step, "the accepted configuration file")
     }
 
     /// Like [`apply`](Self::apply), for a step that does a part of its work at a time.

@@ -201,6 +201,7 @@ impl Rebuild<'_> {
         {
             return Err(RebuildError::BackupAfterKeyring(incarnation));
         }
+        draft.keep_accepted_file(&backup.view)?;
         self.remains.adopt_backends(draft, &self.choices.without)?;
         let settings = queries::settings(&draft.view())?;
         let keeps_settings = settings.is_some();

@@ -46,6 +46,7 @@ impl Comparison<'_> {
             }
             None => return Ok(false),
         };
+        self.draft.keep_accepted_file(&self.later)?;
         let invalid = |problems: Problems| RebuildError::Settings(problems.to_string());
         let is_concurrent = self.may_be_ours(Table::Settings, row.revision)?;
         let mut stamps = later_row.roles;

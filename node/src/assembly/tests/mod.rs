@@ -5,5 +5,6 @@ mod attaching;
 #[cfg(debug_assertions)]
 mod combined;
 mod credentials;
+mod rotated_keys;
 mod settings;
 mod starting;

@@ -36,7 +36,7 @@ fn secret(seed: u64) -> ClusterSecret {
     ClusterSecret::new(bytes.as_ref().try_into().unwrap()).unwrap()
 }
 
-fn agreement(world: &World, node: NodeId) -> Agreement {
+pub(super) fn agreement(world: &World, node: NodeId) -> Agreement {
     Agreement {
         metadata: world.metadata.clone(),
         node,
@@ -46,7 +46,7 @@ fn agreement(world: &World, node: NodeId) -> Agreement {
     }
 }
 
-fn first(world: &World) -> NodeId {
+pub(super) fn first(world: &World) -> NodeId {
     world.handle().identity().node
 }
 

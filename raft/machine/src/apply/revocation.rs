@@ -12,7 +12,7 @@ use raft_types::records::{
     UserRecord, VersionEntry,
 };
 use raft_types::replication::{Role, SiteKey};
-use raft_types::secrets::{RevokedKey, RevokedRecord};
+use raft_types::secrets::{RevokedKey, RevokedRecord, SettingsFile, SettingsFileKey};
 use raft_types::teams::{EntityKey, EntityRecord};
 use raft_types::website::WebsiteHostKey;
 use raft_types::{BucketId, PrincipalName, TokenId};
@@ -57,6 +57,9 @@ pub enum Revocation {
     /// Replaces or ends the site pair.
     #[doc(hidden)]
     Pair(Option<Box<PairRecord>>),
+    /// Records which configuration file the keys in the settings came from.
+    #[doc(hidden)]
+    AcceptedFile(SettingsFile),
 }
 
 pub(super) fn apply<T: ReadTables>(
@@ -72,6 +75,7 @@ pub(super) fn apply<T: ReadTables>(
             context.put(&SettingsKey, &settings);
             context.changed(Table::Settings);
         }
+        Revocation::AcceptedFile(file) => context.put(&SettingsFileKey {}, &file),
         Revocation::FormerName(key, record) => context.put(&key, &record),
         Revocation::Documents(bucket, mut record, documents) => {
             let key = BucketDocumentsKey { bucket };

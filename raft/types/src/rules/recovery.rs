@@ -130,7 +130,7 @@ impl Table {
             Self::WebsiteHosts => OnRestore::Carried(Carried::WebsiteHosts),
             Self::Sites | Self::Pair => OnRestore::Carried(Carried::ReplicationRoles),
             Self::Principals | Self::Entities => OnRestore::Carried(Carried::Users),
-            Self::Settings => OnRestore::Carried(Carried::Settings),
+            Self::Settings | Self::SettingsFile => OnRestore::Carried(Carried::Settings),
             Self::Logouts => OnRestore::Carried(Carried::Logouts),
             Self::Revoked => OnRestore::Carried(Carried::Revoked),
             Self::Tokens => OnRestore::Carried(Carried::JoinTokens),
@@ -149,7 +149,7 @@ impl Table {
             Self::Transfers => OnRestore::RolledBack(RolledBack::Transfers),
             Self::FormerNames => OnRestore::RolledBack(RolledBack::FormerNames),
             Self::Usage => OnRestore::RolledBack(RolledBack::Usage),
-            Self::Nodes | Self::NodeNames | Self::Replacement | Self::SettingsFile => OnRestore::Reset,
+            Self::Nodes | Self::NodeNames | Self::Replacement => OnRestore::Reset,
             Self::Revisions
             | Self::BucketNames
             | Self::BucketCounters
@@ -225,8 +225,7 @@ impl Table {
             | Self::Jobs
             | Self::Incidents
             | Self::Findings
-            | Self::Replacement
-            | Self::SettingsFile => OnRebuild::Derived,
+            | Self::Replacement => OnRebuild::Derived,
             Self::BucketDocuments
             | Self::Manifests
             | Self::Completions
@@ -245,6 +244,7 @@ impl Table {
             | Self::Mirrored
             | Self::UnsentRemovals
             | Self::Settings
+            | Self::SettingsFile
             | Self::Tokens
             | Self::Logouts
             | Self::Transfers

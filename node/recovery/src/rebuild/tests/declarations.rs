@@ -230,6 +230,11 @@ async fn restore_of_the_last_state_only_resets_and_warns_by_kind() {
     for kind in ["Object Lock", "snapshots", "public access block"] {
         assert!(report.warnings.iter().any(|line| line.contains(kind)), "{kind}");
     }
+    assert!(
+        raft_machine::secrets::last_settings_file(&draft.view())
+            .unwrap()
+            .is_some()
+    );
     for &table in Table::ALL {
         if table.on_restore() == OnRestore::Reset {
             let earlier = first_row(&site.old.metadata.local(), table);
