@@ -160,8 +160,10 @@ fn filter(level: LogLevel) -> Targets {
     Targets::new()
         .with_default(ours.min(LevelFilter::WARN))
         .with_target(CONSENSUS, ours.min(LevelFilter::ERROR))
-        // Logs an error for each call that races with a clean stop. The caller receives and handles that error.
+        // These log an error for each message that races with a clean stop. The core logs its own failures.
         .with_target("openraft::raft::raft_inner", LevelFilter::OFF)
+        .with_target("openraft::raft::stream_append", LevelFilter::OFF)
+        .with_target("openraft::core::heartbeat::worker", LevelFilter::OFF)
         .with_targets(OURS.map(|target| (target, ours)))
         .with_target(node_common::audit::TARGET, Level::INFO)
         .with_target(raft_trace::TARGET, LevelFilter::OFF)
@@ -384,6 +386,8 @@ mod tests {
                 tracing::trace!(target: "hyper", "theirs");
                 tracing::debug!(target: "h2", "theirs");
                 tracing::info!(target: "openraft", "theirs");
+                tracing::error!(target: "openraft::raft::stream_append", "theirs");
+                tracing::error!(target: "openraft::core::heartbeat::worker", "theirs");
                 tracing::warn!(target: "rustls", "theirs");
                 tracing::error!(target: "nodemon", "theirs");
             });
