@@ -129,6 +129,7 @@ async fn a_node_of_one_is_administered_by_its_owner_without_certificates() {
     admin(&["--config", configuration.to_str().unwrap(), "nodes", "list"]).expect(0);
     assert_eq!(node.stop().await.code(), Some(0));
     let gone = ask_at(&node, &["status"]).expect(4);
+    assert!(gone.words.contains("no node is running"), "{}", gone.words);
     assert!(
         gone.words
             .starts_with("holdfast: cannot connect to the node with data directory "),
@@ -231,6 +232,9 @@ async fn every_node_tells_the_same_of_the_cluster_and_exit_codes_tell_what_is_wr
     ask(&way, &["nodes", "list"]).expect(4);
     way[1] = format!("{},{}", way[1], cluster.admin_address(asked));
     ask(&way, &["nodes", "list"]).expect(0);
+    way[1] = "127.0.0.1".to_owned();
+    let portless = ask(&way, &["nodes", "list"]).expect(4);
+    assert!(portless.words.contains("9200"), "{}", portless.words);
 
     cluster.node_mut(leader).kill();
     let alone = until(cluster.node(asked), &["status"], 4).await;

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use api_admin::AdminClient;
+use api_admin::{AdminClient, CallError};
 use clap::Args;
 use node_cluster::admin_socket::connect;
 use node_cluster::enrollment::{CONFIG_DIR, CONFIG_FILE};
@@ -91,7 +91,7 @@ pub enum ConnectError {
     #[error(transparent)]
     Config(#[from] Problems),
     /// No node is listening on the socket, or this user lacks permission.
-    #[error("cannot connect to the node with data directory {}: {source}", path.display())]
+    #[error("cannot connect to the node with data directory {}: {source}{}", path.display(), local_advice(source))]
     Local {
         /// Its data directory.
         path: PathBuf,
@@ -104,6 +104,16 @@ pub enum ConnectError {
     /// The saved context cannot be read or written.
     #[error("{0}")]
     Context(String),
+}
+
+fn local_advice(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused => {
+            "; no node is running there. Check the directory, and the service with `systemctl status holdfast`"
+        }
+        io::ErrorKind::PermissionDenied => "; run this as root, or as the user of the service",
+        _ => "",
+    }
 }
 
 impl ConnectError {
@@ -238,6 +248,19 @@ impl Transport {
         ))
     }
 
+    /// Names the default admin port after a failed connection to any other. The peer port refuses an admin only after
+    /// the handshake, so that mistake shows as a broken call.
+    pub(crate) fn explain(&self, mut error: AdminError) -> AdminError {
+        if let Self::Remote { addresses, .. } = self
+            && addresses.iter().any(|address| !address.ends_with(":9200"))
+            && let AdminError::Connect(ConnectError::Remote(why)) | AdminError::Call(CallError::Broken(why)) =
+                &mut error
+        {
+            why.push_str("; check that --addr is HOST:PORT with the admin port, which is 9200 by default");
+        }
+        error
+    }
+
     /// Connects.
     pub(crate) async fn open(&self) -> Result<AdminClient, AdminError> {
         match self {
@@ -283,10 +306,7 @@ async fn is_serving(client: &mut AdminClient) -> bool {
     let response = tokio::time::timeout(PATIENCE, client.settings()).await;
     !matches!(
         response,
-        Err(_)
-            | Ok(Err(api_admin::CallError::Said(
-                api_admin::port::Error::Unavailable(_)
-            )))
+        Err(_) | Ok(Err(CallError::Said(api_admin::port::Error::Unavailable(_))))
     )
 }
 

@@ -174,7 +174,9 @@ pub fn admin(arguments: AdminArgs) -> Result<ExitCode, AdminError> {
     let way = arguments.node.way()?;
     let runtime = raft_time::host::Runtime::build(tokio::runtime::Builder::new_current_thread().enable_all())
         .map_err(AdminError::Start)?;
-    runtime.block_on(Box::pin(tree::execute(&way, arguments)))
+    runtime
+        .block_on(Box::pin(tree::execute(&way, arguments)))
+        .map_err(|error| way.explain(error))
 }
 
 impl OutputFormat {

@@ -204,6 +204,24 @@ pub async fn connect(address: &str, token: &Token) -> Result<Connection, Error> 
         "node"
     };
     Ok(connected.map_err(|error| {
-        format!("cannot join {address}: {error}; the {issuer} that printed this line must still be running")
+        format!(
+            "cannot join {address}: {error}; check that the {issuer} that printed this line is still running, and \
+             that no firewall blocks this port"
+        )
     })?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn silence_names_the_address_and_a_firewall() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = silent.local_addr().unwrap().to_string();
+        let token = Token::new("", true).unwrap();
+        let outcome = Box::pin(connect(&address, &token)).await;
+        let error = outcome.map(drop).unwrap_err().to_string();
+        assert!(error.contains(&address) && error.contains("firewall"), "{error}");
+    }
 }
