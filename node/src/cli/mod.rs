@@ -123,9 +123,8 @@ enum Command {
     Admin(AdminArgs),
     /// Exit with 0 if a URL answers 200, for container health checks. The certificate is not verified.
     Health {
-        /// The URL of the health endpoint.
-        #[arg(default_value = "http://127.0.0.1:9000/health/ready")]
-        url: http::Uri,
+        /// The URL of the health endpoint. Defaults to /health/ready at 127.0.0.1:9000, without and then with TLS.
+        url: Option<http::Uri>,
     },
     /// Print a shell completion script.
     Completions {
@@ -306,7 +305,7 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
         }
         Command::Init(arguments) => setup::init(&arguments)?,
         Command::Join(arguments) => setup::join(&arguments)?,
-        Command::Health { url } => tools::health(&url)?,
+        Command::Health { url } => tools::health(url.as_ref())?,
         Command::Completions { shell } => tools::completions(shell).map_err(CommandError::Output)?,
         Command::Man { dir } => tools::man(&dir)?,
         Command::Pki(command) => pki::pki(command)?,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::CommandFactory;
-use http::Uri;
+use http::{StatusCode, Uri};
 use http_body_util::Empty;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
@@ -19,7 +19,33 @@ use super::Arguments;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) fn health(url: &Uri) -> Result<(), Error> {
+pub(super) fn health(url: Option<&Uri>) -> Result<(), Error> {
+    match url {
+        Some(url) => expect_ok(url, get(url)?),
+        None => readiness("127.0.0.1:9000"),
+    }
+}
+
+/// Tries TLS if the node gives no response to plain HTTP.
+fn readiness(address: &str) -> Result<(), Error> {
+    let plain: Uri = format!("http://{address}/health/ready").parse()?;
+    let plain_error = match get(&plain) {
+        Ok(status) => return expect_ok(&plain, status),
+        Err(error) => error,
+    };
+    let secure: Uri = format!("https://{address}/health/ready").parse()?;
+    let status = get(&secure).map_err(|error| format!("{plain_error}; {error}"))?;
+    expect_ok(&secure, status)
+}
+
+fn expect_ok(url: &Uri, status: StatusCode) -> Result<(), Error> {
+    if status == StatusCode::OK {
+        return Ok(());
+    }
+    Err(format!("{url} answers {status}").into())
+}
+
+fn get(url: &Uri) -> Result<StatusCode, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier = Arc::new(AnyCertificate(
         provider.signature_verification_algorithms.supported_schemes(),
@@ -38,8 +64,7 @@ pub(super) fn health(url: &Uri) -> Result<(), Error> {
     let runtime =
         raft_time::host::Runtime::build(tokio::runtime::Builder::new_current_thread().enable_all())?;
     match runtime.block_on(async { tokio::time::timeout(TIMEOUT, client.get(url.clone())).await }) {
-        Ok(Ok(response)) if response.status() == 200 => Ok(()),
-        Ok(Ok(response)) => Err(format!("{url} answers {}", response.status()).into()),
+        Ok(Ok(response)) => Ok(response.status()),
         Ok(Err(error)) => Err(format!("{url}: {}", chain(&error)).into()),
         Err(_) => Err(format!("{url} does not answer within {TIMEOUT:?}").into()),
     }
@@ -94,4 +119,49 @@ pub(super) fn man(folder: &Path) -> Result<(), Error> {
     let written =
         std::fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(Arguments::command(), folder));
     Ok(written.map_err(|error| format!("cannot write to {}: {error}", folder.display()))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Write};
+
+    use rustls::pki_types::PrivateKeyDer;
+    use rustls::{ServerConfig, ServerConnection, StreamOwned};
+
+    use super::*;
+
+    #[test]
+    fn readiness_falls_back_to_tls() {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let config = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(
+                vec![certificate.der().clone()],
+                PrivateKeyDer::Pkcs8(key.serialize_der().into()),
+            );
+        let config = Arc::new(config.unwrap());
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let server = std::thread::spawn(move || {
+            for socket in listener.incoming().take(2) {
+                let session = ServerConnection::new(Arc::clone(&config)).unwrap();
+                let mut stream = StreamOwned::new(session, socket.unwrap());
+                let has_request = BufReader::new(&mut stream)
+                    .lines()
+                    .map_while(Result::ok)
+                    .any(|line| line.is_empty());
+                if has_request {
+                    stream
+                        .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+                        .unwrap();
+                }
+            }
+        });
+        readiness(&address).unwrap();
+        server.join().unwrap();
+    }
 }
