@@ -49,6 +49,8 @@ pub mod disk;
 pub mod download;
 pub mod error;
 pub mod fault;
+#[doc(hidden)]
+pub mod file_system;
 pub mod findings;
 pub mod fs;
 pub mod guard;

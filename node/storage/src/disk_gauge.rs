@@ -1,6 +1,5 @@
 //! Measures a file system without blocking the caller.
 
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -56,6 +55,6 @@ impl DiskGauge {
 /// A device number is unique within one boot of a kernel. The file system's own id is not: cloned machines share it.
 fn file_system_id(path: &Path) -> Option<String> {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-    let device = std::fs::metadata(path).ok()?.dev();
+    let device = node_backend::file_system::device(path).ok()?;
     Some(format!("{}/{device}", boot.trim()))
 }

@@ -1,13 +1,12 @@
 //! Tries a directory that is to become a disk.
 
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use node_backend::KeyPrefix;
 use node_backend::fs::{FsBackend, FsOptions, RootPolicy};
 use node_backend::identity::{Found, read_identity};
+use node_backend::{KeyPrefix, file_system};
 use node_server::lifecycle::{AssembleError as Error, chain};
 use serde::{Deserialize, Serialize};
 
@@ -29,13 +28,12 @@ pub struct Directory {
 }
 
 /// Writes and syncs a file without a name.
-pub(crate) async fn try_write(path: &Path) -> io::Result<std::fs::Metadata> {
+pub(crate) async fn try_write(path: &Path) -> io::Result<()> {
     let path = path.to_owned();
     let write = move || {
         let mut file = tempfile::tempfile_in(path)?;
         file.write_all(&[0; 4096])?;
-        file.sync_data()?;
-        file.metadata()
+        file.sync_data()
     };
     raft_time::spawn_blocking(write).await?
 }
@@ -43,7 +41,7 @@ pub(crate) async fn try_write(path: &Path) -> io::Result<std::fs::Metadata> {
 /// The error says how to make the directory usable.
 pub async fn inspect(path: &Path) -> Result<Directory, String> {
     let inspect = async {
-        let written = try_write(path).await.map_err(|error| advice(path, &error))?;
+        try_write(path).await.map_err(|error| advice(path, &error))?;
         let mut is_in_data_dir = false;
         let real = raft_time::host::fs(std::fs::canonicalize, path)
             .await
@@ -65,11 +63,14 @@ pub async fn inspect(path: &Path) -> Result<Directory, String> {
                 .unwrap_or(false);
         }
         let label = label_of(path).await.map_err(|error| error.to_string())?;
+        let device = raft_time::host::fs(file_system::device, path)
+            .await
+            .map_err(|error| advice(path, &error))?;
         Ok(Directory {
-            device: written.dev(),
-            is_on_root: raft_time::host::fs(std::fs::metadata, "/")
+            device,
+            is_on_root: raft_time::host::fs(file_system::device, "/")
                 .await
-                .is_ok_and(|root| root.dev() == written.dev()),
+                .is_ok_and(|root| root == device),
             label,
             is_in_data_dir,
         })

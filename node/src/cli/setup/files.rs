@@ -145,7 +145,7 @@ impl Machine {
         }
         let mut devices = std::collections::BTreeSet::new();
         for disk in &self.disk {
-            if !devices.insert(fs::metadata(disk)?.dev()) && !self.same_filesystem {
+            if !devices.insert(node_backend::file_system::device(disk)?) && !self.same_filesystem {
                 return Err(format!("{} is on the file system of another --disk, whose free space would count twice; mount it first, or pass --same-filesystem", disk.display()).into());
             }
         }
