@@ -272,7 +272,7 @@ impl Shipper {
                 .map(|_| raft_time::monotonic() + 5 * LONGEST_DELAY);
             let problem = failure.map(|error| {
                 format!(
-                    "cannot move the metadata backups off a draining backend: {}",
+                    "cannot finish checking and pruning the metadata backups: {}",
                     chain(&*error)
                 )
             });

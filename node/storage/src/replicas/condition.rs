@@ -19,7 +19,7 @@ use super::attached::{AttachedBackend, Backends};
 pub struct Condition {
     pub reads: Health,
     pub writes: Availability,
-    /// Whether reads fail, and the last identity check was denied.
+    /// Whether reads fail, and the last identity check was denied. A provider at its download cap does that too.
     pub refuses_key: bool,
     /// Whether it is a provider that keeps denying writes or is full, although reads work.
     pub refuses_writes: bool,
@@ -35,7 +35,9 @@ impl Condition {
 
     fn problem(&self) -> Option<&'static str> {
         if self.refuses_key {
-            Some("refuses its key: check its credentials, permissions and account")
+            Some(
+                "refuses reads: check its download cap, the account, and the key's credentials and permissions",
+            )
         } else if self.refuses_writes {
             Some("refuses writes: check its storage cap and the key's permissions")
         } else {

@@ -101,7 +101,7 @@ async fn one_denied_write_finds_a_revoked_key() {
     world.backends[0].script.on(Operation::Get, When::Always, DENIED);
     store(&world, "k", SMALL).await;
     probe(&world).await;
-    assert_named(&world, "refuses its key");
+    assert_named(&world, "refuses reads: check its download cap");
     assert!(!world.attached.is_usable(world.backends[0].id));
     world.shutdown().await;
 }
@@ -140,6 +140,6 @@ async fn key_can_be_refused_before_the_attachment() {
     world
         .attached
         .note_attach_error(&world.metadata.local(), &name, &error);
-    assert_named(&world, "refuses its key");
+    assert_named(&world, "refuses reads: check its download cap");
     world.shutdown().await;
 }
