@@ -19,6 +19,8 @@ pub(crate) struct Peers {
     by_id: BTreeMap<RaftId, Peer>,
     /// All members, including this node.
     pub(crate) names: BTreeMap<RaftId, String>,
+    /// Their peer addresses, as `host:port`.
+    pub(crate) addresses: BTreeMap<RaftId, String>,
     pub(crate) voters: BTreeSet<RaftId>,
     /// When a boot of this node or a peer was last noticed. Any boot may follow a rollback.
     pub(crate) last_boot: Instant,
@@ -34,6 +36,8 @@ pub(crate) struct Peer {
     /// The last response to a probe, or when the peer became known.
     responded: Instant,
     round_trips: VecDeque<Duration>,
+    /// Why the last probe failed, if it did.
+    pub(crate) probe_error: Option<String>,
     /// Since when this node or a third one has been in contact with it.
     pub(crate) alive_since: Option<Instant>,
     /// Whether its history differs, in its current boot.
@@ -52,6 +56,7 @@ impl Peer {
 
     pub(crate) fn note_response(&mut self, round_trip: Duration) {
         self.responded = raft_time::monotonic();
+        self.probe_error = None;
         self.round_trips.truncate(ROUND_TRIPS - 1);
         self.round_trips.push_front(round_trip);
     }
@@ -68,6 +73,7 @@ impl Peers {
             timing,
             by_id: BTreeMap::new(),
             names: BTreeMap::new(),
+            addresses: BTreeMap::new(),
             voters: BTreeSet::new(),
             last_boot: raft_time::monotonic(),
         }
@@ -84,6 +90,7 @@ impl Peers {
             covered: None,
             responded: raft_time::monotonic(),
             round_trips: VecDeque::new(),
+            probe_error: None,
             alive_since: None,
             differs: false,
             lost_index: 0,

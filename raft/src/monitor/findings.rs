@@ -170,8 +170,16 @@ fn link_problem(peers: &Peers, timing: Timing, from: RaftId, to: RaftId) -> Opti
     } else {
         "is down"
     };
+    let address = peers.addresses.get(&to).map_or("", String::as_str);
+    // Reports carry no errors, so only those of this node's own links are known.
+    let probed = peers.get(to).filter(|_| from == peers.own);
+    let error = probed
+        .and_then(|peer| peer.probe_error.as_ref())
+        .map(|error| format!(" ({error})"))
+        .unwrap_or_default();
     let what = format!(
-        "it cannot connect to {name}, which is running: the link {fault}; check routes and firewalls for the peer port"
+        "it cannot connect to {name}, which is running: the link {fault}{error}; check routes and firewalls for the \
+         peer port {address}"
     );
     Some((Code::LinkDown, what))
 }
@@ -229,6 +237,24 @@ impl MetadataHandle {
             })
         };
         pairs(peers).filter_map(describe).collect()
+    }
+
+    /// Whether the node runs, and [`findings`](Self::findings) has a link to it that is down. An unmeasured link is not.
+    #[must_use]
+    pub fn is_cut_off(&self, node: raft_types::NodeId) -> bool {
+        let health = &self.shared().health;
+        let known = health.known.lock();
+        known.peers.names.keys().any(|from| {
+            let problem = link_problem(&known.peers, health.timing, *from, node.0);
+            matches!(problem, Some((Code::LinkDown, _)))
+        })
+    }
+
+    /// Why this node's last probe of `node` failed, if it did.
+    #[must_use]
+    pub fn probe_error(&self, node: raft_types::NodeId) -> Option<String> {
+        let known = self.shared().health.known.lock();
+        known.peers.get(node.0)?.probe_error.clone()
     }
 
     /// Whether this node's metadata is damaged, while that of a running peer is not.

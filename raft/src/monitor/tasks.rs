@@ -71,6 +71,10 @@ impl Monitor {
             .nodes()
             .map(|(id, peer)| (*id, peer.name.clone()))
             .collect();
+        known.peers.addresses = membership
+            .nodes()
+            .map(|(id, peer)| (*id, peer.address.clone()))
+            .collect();
         known.peers.voters = membership.voter_ids().collect();
         known.peers.update_liveness();
         // The core publishes the membership shortly after it starts, and replays old ones while it catches up.
@@ -107,6 +111,8 @@ impl Monitor {
                 tokio::spawn(async move {
                     if let Err(error) = handle.shared().probe(peer).await {
                         tracing::trace!(peer, %error, "probe failed");
+                        let mut known = handle.shared().health.known.lock();
+                        known.peers.entry(peer).probe_error = Some(error.root_cause());
                     }
                 })
             });

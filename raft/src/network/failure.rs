@@ -35,6 +35,17 @@ impl From<Status> for CallFailed {
 }
 
 impl CallFailed {
+    /// The innermost error, which the transport's layers only repeat.
+    pub(crate) fn root_cause(&self) -> String {
+        let Self::Status(status) = self else {
+            return self.to_string();
+        };
+        let causes = std::iter::successors(status.source(), |&error| error.source());
+        causes
+            .last()
+            .map_or_else(|| status.message().to_owned(), ToString::to_string)
+    }
+
     /// Whether the peer says that the calling node was removed from the cluster.
     pub(crate) fn says_removed(&self) -> bool {
         matches!(self, Self::Status(status) if status.code() == Code::NotFound)

@@ -60,13 +60,19 @@ impl AdminService {
         let incidents = queries::counters(&view).map(|counters| counters.incidents);
         let reports = overview.as_ref().map_or(&[][..], |overview| &overview.reports);
         let ids = nodes.iter().map(|(id, _)| *id);
+        let handle = self.metadata.handle();
         let facts = Facts {
             // Its feature level may have been raised since this node has started.
             identity: identity.as_ref().unwrap_or(&self.identity),
             leadership,
             own: (self.agreement.node, own),
             received: by_node(&nodes, reports),
-            abstaining: ids.filter(|id| self.metadata.handle().abstains(*id)).collect(),
+            cut_off: ids.clone().filter(|id| handle.is_cut_off(*id)).collect(),
+            probe_errors: ids
+                .clone()
+                .filter_map(|id| Some((id, handle.probe_error(id)?)))
+                .collect(),
+            abstaining: ids.filter(|id| handle.abstains(*id)).collect(),
             overview,
             nodes,
             backends: queries::backends(&view).map_err(fault)?,
@@ -216,6 +222,10 @@ pub(crate) struct Facts<'a> {
     pub(crate) overview: Option<Overview>,
     /// The node reports that the leader has received.
     pub(crate) received: BTreeMap<NodeId, ReceivedReport>,
+    /// The running nodes that another node cannot connect to.
+    pub(crate) cut_off: Vec<NodeId>,
+    /// Why the responding node cannot reach these peers.
+    pub(crate) probe_errors: BTreeMap<NodeId, String>,
     /// The nodes that would not vote in an election now.
     pub(crate) abstaining: Vec<NodeId>,
     pub(crate) nodes: Vec<(NodeId, NodeRecord)>,
@@ -356,8 +366,10 @@ impl Facts<'_> {
             } else {
                 " on this node; ask another node too"
             };
-            let what =
-                format!("no leader with a majority: writes are unavailable and reads are blocked{scope}");
+            let what = format!(
+                "no leader with a majority: writes are unavailable and reads are blocked{scope}. Start or reconnect a \
+                 majority of the voters; only if they are lost for good, stop this node and run `holdfast recover`"
+            );
             found.push(Finding::new(Code::NoLeader, what));
         }
         if self.incidents > 0 {
@@ -376,16 +388,28 @@ impl Facts<'_> {
         found
     }
 
+    fn unreachable(&self, node: &NodeStatus) -> Finding {
+        let id = NodeId(node.id);
+        let heard = self.member(id).and_then(|member| member.heard);
+        let time = heard.map(|age| format!(" for {} s", age.as_secs()));
+        let error = self
+            .probe_errors
+            .get(&id)
+            .map(|error| format!(" (from the queried node: {error})"));
+        let what = format!(
+            "unreachable from the leader{}{}; check that it runs and that its peer port {} is open",
+            time.unwrap_or_default(),
+            error.unwrap_or_default(),
+            node.address
+        );
+        Finding::new(Code::PeerUnreachable, what)
+    }
+
     fn of_node(&self, node: &NodeStatus, median_clock: Option<i64>) -> Vec<Finding> {
         let mut found = Vec::new();
         // Without a leader every node looks unreachable, and that is already reported.
         if self.overview.is_some() && !node.reachable {
-            let heard = self.member(NodeId(node.id)).and_then(|member| member.heard);
-            let what = match heard {
-                Some(age) => format!("unreachable from the leader for {} s", age.as_secs()),
-                None => "unreachable from the leader".to_owned(),
-            };
-            found.push(Finding::new(Code::PeerUnreachable, what));
+            found.push(self.unreachable(node));
             return found;
         }
         let is_new = |report: &&NodeReport| is_recent(Duration::from_millis(report.age_ms));

@@ -325,6 +325,8 @@ async fn status_shows_a_draining_disk_and_the_class_it_blocks() {
             own: (service.agreement.node, about.clone()),
             overview,
             received: [(service.agreement.node, received(about))].into(),
+            cut_off: Vec::new(),
+            probe_errors: [].into(),
             abstaining: Vec::new(),
             nodes: queries::nodes(&view).unwrap(),
             backends: queries::backends(&view).unwrap(),

@@ -13,6 +13,7 @@ use raft_machine::queries;
 use super::admin_service;
 use super::status::{assess, of, received, seat};
 use crate::AdminService;
+use crate::census::Caller;
 use crate::status::Facts;
 use crate::status::health::Findings;
 
@@ -40,6 +41,8 @@ async fn facts_of<'a>(world: &'a World, service: &AdminService) -> Facts<'a> {
         own: (service.agreement.node, About::default()),
         overview,
         received: [(service.agreement.node, received(About::default()))].into(),
+        cut_off: Vec::new(),
+        probe_errors: [].into(),
         abstaining: Vec::new(),
         nodes: queries::nodes(&view).unwrap(),
         backends: queries::backends(&view).unwrap(),
@@ -172,6 +175,30 @@ async fn notes_follow_the_settings() {
             policy.maintenance.scrub.mode = mode;
         });
         assert_eq!(shows(&world, Code::ProviderScrubbedInFull).await, is_noted);
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_disk_behind_a_failed_link_is_neither_counted_nor_lost() {
+    let world = World::with(Options::two_copies()).await;
+    let (id, owner) = super::status::node(9);
+    world.change_policy(|policy| policy.backends[0].node = Some(owner.name.clone()));
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    let service = admin_service(&world);
+    let census = service
+        .census
+        .get(&world.metadata, Caller::Operator)
+        .await
+        .unwrap();
+    for (cut_off, survivable) in [(vec![id], 0), (Vec::new(), 1)] {
+        let mut facts = facts_of(&world, &service).await;
+        facts.nodes.push((id, owner.clone()));
+        facts.cut_off = cut_off;
+        let view = world.metadata.local();
+        let health = Findings::of(&service, &view, &facts, Ok(census.as_deref()), Ok(None)).health;
+        assert_eq!(health.survivable_backend_failures, Some(survivable));
+        assert_eq!(health.under_replicated_blobs, 0);
     }
     world.finish().await;
 }

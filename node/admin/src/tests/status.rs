@@ -118,6 +118,8 @@ pub(super) fn assess(change: impl FnOnce(&mut Facts<'_>)) -> (ClusterStatus, Vec
             reports: Vec::new(),
         }),
         received: (1..=3).map(|id| (NodeId(id), received(about()))).collect(),
+        cut_off: Vec::new(),
+        probe_errors: [].into(),
         abstaining: Vec::new(),
         nodes: (1..=3).map(node).collect(),
         backends: vec![(BackendId(1), backend)],
@@ -191,7 +193,7 @@ fn each_trouble_is_told_once_and_by_the_node_that_has_it() {
              or if the file is right, run `holdfast admin cluster settings edit`",
             "n2: it needs a restart to apply these settings: backends",
             "n2: it cannot use these backends: disk",
-            "n3: unreachable from the leader for 12 s",
+            "n3: unreachable from the leader for 12 s; check that it runs and that its peer port n3:9100 is open",
         ]
     );
 }
@@ -200,13 +202,15 @@ fn each_trouble_is_told_once_and_by_the_node_that_has_it() {
 fn a_node_that_was_never_heard_of_is_away_and_one_that_says_nothing_of_itself_is_told_of() {
     let told = problems(|facts| {
         seat(facts, 3).heard = None;
+        facts.probe_errors.insert(NodeId(3), "refused".to_owned());
         facts.received.remove(&NodeId(1));
     });
     assert_eq!(
         told,
         [
             "n1: reachable but not reporting its status: it is starting, or its jobs are stuck",
-            "n3: unreachable from the leader"
+            "n3: unreachable from the leader (from the queried node: refused); check that it runs and that its peer \
+             port n3:9100 is open"
         ]
     );
 }
@@ -262,7 +266,9 @@ fn without_a_leader_that_is_the_only_trouble_and_the_node_that_was_asked_tells_o
     assert_eq!(
         problems(alone),
         [
-            ": no leader with a majority: writes are unavailable and reads are blocked on this node; ask another node too"
+            ": no leader with a majority: writes are unavailable and reads are blocked on this node; ask another node \
+             too. Start or reconnect a majority of the voters; only if they are lost for good, stop this node and run \
+             `holdfast recover`"
         ]
     );
     let status = status(alone);
@@ -345,6 +351,8 @@ async fn an_abstaining_voter_does_not_count_towards_survivable_failures() {
             own: (overview.leader, about()),
             overview: Some(overview.clone()),
             received: [(overview.leader, received(about()))].into(),
+            cut_off: Vec::new(),
+            probe_errors: [].into(),
             abstaining,
             nodes: queries::nodes(&view).unwrap(),
             backends: queries::backends(&view).unwrap(),

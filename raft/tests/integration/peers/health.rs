@@ -268,7 +268,22 @@ async fn a_leader_that_accepts_no_connections_steps_down() {
     cluster.write(1, "served").await;
     for asked in 0..3 {
         cluster.until_found(asked, 1, "one way").await;
+        cluster.until_found(asked, 1, cluster.address(0)).await;
     }
+    let ids = [0, 1, 2].map(|number| cluster.handle(number).identity().node);
+    let asked = cluster.handle(1);
+    until("only the first is cut off", || {
+        ids.map(|id| asked.is_cut_off(id)) == [true, false, false]
+    })
+    .await;
+    cluster.until_found(1, 1, "host unreachable").await;
+    for follower in [1, 2] {
+        cluster.net.mend(cluster.name(follower), cluster.name(0));
+    }
+    until("the links are up", || {
+        !asked.is_cut_off(ids[0]) && asked.probe_error(ids[0]).is_none()
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,7 +21,8 @@ impl Findings<'_> {
         }
         let recent = facts.received.values().filter(|received| is_recent(received.age));
         let nodes: Vec<_> = recent.map(|received| &received.report.about).collect();
-        let holders = Holders::of(self.service, &facts.backends, &facts.nodes, &facts.received);
+        let holders = Holders::of(self.service, &facts.backends, &facts.nodes, &facts.received)
+            .without(&self.cut_off_disks());
         let mut targets = Vec::new();
         for backend in self.service.backends.survey_rows(self.view, &facts.backends)? {
             let name = &backend.row.name;

@@ -130,7 +130,8 @@ impl<'a> Findings<'a> {
             ..
         } = self.facts;
         let holders = Holders::of(self.service, backends, nodes, received);
-        let readable = holders.within_budget(self.service, self.view, backends)?;
+        let connected = holders.without(&self.cut_off_disks());
+        let readable = connected.within_budget(self.service, self.view, backends)?;
         let trusted = self.rechecks(&readable)?;
         let policy = self.service.backends.policy();
         let goals = goals(&self.service.backends, self.view, &policy)?;
@@ -168,7 +169,7 @@ impl<'a> Findings<'a> {
             let mut candidates = self.service.backends.candidates(self.view)?;
             candidates.retain(|candidate| {
                 let row = backends.iter().find(|(id, _)| *id == candidate.backend);
-                holders.is_reachable(candidate.backend)
+                connected.is_reachable(candidate.backend)
                     && row
                         .is_some_and(|(_, row)| class.is_none_or(|class| class.backends.contains(&row.name)))
             });

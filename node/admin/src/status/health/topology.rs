@@ -7,6 +7,7 @@ use node_common::findings::Code;
 use node_config::BackendKind;
 use node_planner::Availability;
 use node_planner::repair::Goals;
+use raft_types::BackendId;
 
 use super::{Findings, survivable};
 use crate::census::{Census, failures_below};
@@ -21,6 +22,22 @@ impl Findings<'_> {
             link.round_trip_us = found.round_trip.map(|time| time.as_micros() as u64);
             self.health.links.push(link);
         }
+    }
+
+    /// The disks of the nodes that a peer cannot connect to. They have lost nothing, so they stay in [`Holders`], from
+    /// which other commands decide what is lost.
+    pub(super) fn cut_off_disks(&self) -> Vec<BackendId> {
+        let facts = self.facts;
+        let policy = self.service.backends.policy();
+        let mut disks = Vec::new();
+        for (_, node) in facts.nodes.iter().filter(|(id, _)| facts.cut_off.contains(id)) {
+            let listed = policy.backends.iter();
+            for disk in listed.filter(|disk| disk.node.as_ref() == Some(&node.name)) {
+                let rows = facts.backends.iter().filter(|(_, row)| row.name == disk.name);
+                disks.extend(rows.map(|(id, _)| *id));
+            }
+        }
+        disks
     }
 
     pub(super) fn locate_disks(&mut self) {
