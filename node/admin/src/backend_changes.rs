@@ -21,6 +21,7 @@ use tokio::time::timeout;
 
 use crate::drain_capacity::{Shortfall, shortfall};
 use crate::service::{AdminService, backend_named, fault, is_recent, name_of, no_outcome, require};
+use crate::space_use::SpaceUse;
 
 /// Timeout for checking whether a supposedly failed backend responds. The admin's request waits for it.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -327,7 +328,8 @@ impl AdminService {
             return Ok(());
         }
         Err(backend.refuse(&format!(
-            "cannot be drained: {needed} bytes must move, but the quotas and disks of the other backends allow only {room}"
+            "cannot be drained: {needed} bytes must move, but the quotas and disks of the other backends allow only \
+             {room}; raise a quota, free space or add a backend{}", self.space_remedies(backend)?
         )))
     }
 
@@ -342,8 +344,19 @@ impl AdminService {
         };
         Err(backend.refuse(&format!(
             "cannot be drained: {needed} bytes must move, but the quotas and disks of the backends that can take them \
-             allow only {free}; raise a quota or a max_object_size, or add a backend to their storage class"
+             allow only {free}; raise a quota or a max_object_size, or add a backend to their storage class{}", self.space_remedies(backend)?
         )))
+    }
+
+    /// What could be freed to let a drain fit.
+    fn space_remedies(&self, leaving: &Named) -> Result<String, Error> {
+        let view = self.metadata.local();
+        let backends = self.backends.survey(&view).map_err(fault)?;
+        let staying = backends
+            .iter()
+            .filter(|other| other.id != leaving.id && other.is_open());
+        let garbage = staying.map(|other| other.reclaimable()).sum();
+        Ok(SpaceUse::read(&view).map_err(fault)?.remedies(garbage))
     }
 
     async fn cancel(&self, backend: &Named) -> Result<(), Error> {

@@ -80,6 +80,7 @@ pub mod service;
 mod settings;
 mod sign_on;
 mod sites;
+mod space_use;
 mod status;
 mod targets;
 pub mod teams;

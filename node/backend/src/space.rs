@@ -33,6 +33,9 @@ pub struct Space {
     pub usable: u64,
     /// Not free, because this process has allocated it for bodies that are still arriving.
     pub preallocated: u64,
+    /// Whether no inodes are left for object data.
+    #[doc(hidden)]
+    pub lacks_inodes: bool,
 }
 
 /// Bytes by file system id. Global, because backends can share a file system.
@@ -102,6 +105,7 @@ impl Reserve {
             free,
             reserve,
             usable,
+            lacks_inodes: !has_inodes,
             preallocated: PREALLOCATED.lock().get(&stat.f_fsid).copied().unwrap_or(0),
         })
     }
@@ -147,6 +151,7 @@ mod tests {
         stat.f_favail = RESERVED_INODES;
         assert!(Reserve::default().space(&stat).unwrap().usable > 0);
         stat.f_favail -= 1;
+        assert!(Reserve::default().space(&stat).unwrap().lacks_inodes);
         assert_eq!(Reserve::default().space(&stat).unwrap().usable, 0);
     }
 }

@@ -105,6 +105,9 @@ pub struct About {
     /// Keyed fingerprints of the admin logins in its file, by configuration key. Empty from releases up to 0.5.0.
     #[prost(btree_map = "string, string", tag = "40")]
     pub logins: BTreeMap<String, String>,
+    /// Whether the file system of its data directory is running out of inodes.
+    #[prost(bool, tag = "35")]
+    pub lacks_inodes: bool,
     /// What its jobs have done since it leads; nothing of a follower.
     #[prost(message, repeated, tag = "110")]
     pub jobs: Vec<JobReport>,
@@ -221,6 +224,9 @@ pub struct DiskSpace {
     /// Missing from the reserve, and so to be freed before any byte is usable; 0 from releases up to 0.5.0.
     #[prost(uint64, tag = "5")]
     pub(crate) deficit: u64,
+    /// Whether nothing is usable for lack of inodes; false from releases up to 0.5.0.
+    #[prost(bool, tag = "6")]
+    pub lacks_inodes: bool,
 }
 
 impl About {
@@ -268,6 +274,11 @@ impl DiskSpace {
         reported
             .min_by_key(|disk| (disk.usable, Reverse(disk.deficit)))
             .copied()
+    }
+
+    /// The part of the reserve that no file takes up.
+    pub fn free_reserve(&self) -> u64 {
+        self.reserve.saturating_sub(self.deficit)
     }
 
     /// Whether deleted data must be freed early, given the bytes that await deletion.

@@ -437,6 +437,13 @@ impl Facts<'_> {
         if report.disk_free < LOW_DISK.min(report.disk_total / 4) {
             let what = format!("its data directory has {} MiB left", report.disk_free >> 20);
             found.push(Finding::new(Code::DataDirFull, what));
+        } else if self
+            .about(NodeId(node.id))
+            .is_some_and(|about| about.lacks_inodes)
+        {
+            let what = "its data directory is running out of inodes; see `df -i`, and remove other files from that \
+                        file system or enlarge it";
+            found.push(Finding::new(Code::DataDirFull, what));
         }
         if node.leaving {
             let what = "its removal has not finished; if this lasts, see the leader's log";

@@ -495,3 +495,18 @@ async fn status_tells_when_fewer_backends_stay_than_objects_should_have_copies()
     assert!(!is_told(&world, "under-replicated").await);
     world.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_refused_drain_names_history() {
+    let world = world().await;
+    let admin = crate::Administrator::default();
+    admin.open(admin_service(&world));
+    super::history::set_window(&admin, 3_600_000).await;
+    world.put("a", &bytes(2, 100)).await.unwrap();
+    world
+        .attached
+        .quotas()
+        .adopt(1, [("memory-2".parse().unwrap(), 1)].into());
+    assert_refused(&world, BackendAction::Drain, "history hold 100 B").await;
+    world.finish().await;
+}

@@ -7,7 +7,7 @@ use node_common::ScrubMode;
 use node_common::findings::Code;
 use node_storage::jobs::JobId;
 use node_storage::node_report::{About, Drift, JobReport};
-use node_storage::testing::{Options, World, bytes};
+use node_storage::testing::{Options, TestBody, World, bytes};
 use raft_machine::queries;
 
 use super::admin_service;
@@ -75,6 +75,7 @@ fn each_fault_of_a_node_gives_only_its_code() {
         (Code::NodeLeaving, |facts| facts.nodes[0].1.leaving = true),
         (Code::ClockSkew, |facts| first(facts).clock_ms += 60_000),
         (Code::DataDirFull, |facts| first(facts).disk_free = 1),
+        (Code::DataDirFull, |facts| first(facts).lacks_inodes = true),
         (Code::MasterKeyMissing, |facts| first(facts).keys_locked = 1),
         (Code::ConfigDrift, |facts| {
             first(facts).drift.push(Drift::default());
@@ -199,6 +200,42 @@ async fn a_disk_behind_a_failed_link_is_neither_counted_nor_lost() {
         let health = Findings::of(&service, &view, &facts, Ok(census.as_deref()), Ok(None)).health;
         assert_eq!(health.survivable_backend_failures, Some(survivable));
         assert_eq!(health.under_replicated_blobs, 0);
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_full_disk_names_its_largest_consumer() {
+    let world = World::new().await;
+    world.put("small", &bytes(1, 100)).await.unwrap();
+    let upload = world.create_upload("large", None).await;
+    world
+        .part("large", &upload, 1, TestBody::of(&bytes(2, 5000)))
+        .await
+        .unwrap();
+    let service = admin_service(&world);
+    for (total, reserve, lacks_inodes, expected) in [
+        (
+            8000,
+            1000,
+            false,
+            "add storage. The cluster's incomplete multipart uploads",
+        ),
+        (90_000, 1000, false, "other files on its file system use"),
+        (90_000, 80_000, false, "lower disk_reserve"),
+        (90_000, 1000, true, "no inodes left"),
+    ] {
+        let mut facts = facts_of(&world, &service).await;
+        let about = &mut of(&mut facts, service.agreement.node.0).report.about;
+        let disk = about.disks.entry("memory-1".to_owned()).or_default();
+        disk.total = total;
+        disk.reserve = reserve;
+        disk.lacks_inodes = lacks_inodes;
+        let view = world.metadata.local();
+        let list = Findings::of(&service, &view, &facts, Ok(None), Ok(None)).list;
+        let full = list.iter().find(|found| found.code == Code::DiskFull).unwrap();
+        assert!(full.what.contains(expected), "{full:?}");
+        assert_eq!(full.what.contains("delete objects"), total == 8000, "{full:?}");
     }
     world.finish().await;
 }

@@ -45,7 +45,7 @@ async fn with_objects(keys: &[&str]) -> (World, Administrator) {
     (world, admin)
 }
 
-async fn set_window(admin: &Administrator, millis: u64) {
+pub(super) async fn set_window(admin: &Administrator, millis: u64) {
     admin
         .set_history_window(request(json!({"window_ms": millis})))
         .await

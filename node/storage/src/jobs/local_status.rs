@@ -161,6 +161,7 @@ impl LocalNodeStatus {
             disk_free,
             disk_total,
             disk_reserve: space.map_or(0, |space| space.reserve),
+            lacks_inodes: space.is_some_and(|space| space.lacks_inodes),
             disks: self.disks(),
             file_systems: self.file_systems(),
             is_managed: self.is_managed,
@@ -205,6 +206,7 @@ impl LocalNodeStatus {
                         preallocated: space.preallocated,
                         total: space.total,
                         deficit: deficit(&space),
+                        lacks_inodes: space.lacks_inodes,
                     },
                 );
             }

@@ -15,7 +15,6 @@ mod topology;
 use api_admin::port::Error;
 use api_admin::proto::{DiskUsage, Health, KeyDestruction};
 use node_common::findings::{Code, Finding};
-use node_common::human::bytes;
 use node_planner::repair::Goals;
 use node_storage::jobs::goals;
 use raft::View;
@@ -28,6 +27,7 @@ use super::{Facts, failed_check};
 use crate::census::{self, Census, Layout, Placement};
 use crate::holders::Holders;
 use crate::service::{AdminService, fault, is_recent};
+use crate::space_use::SpaceUse;
 
 pub(crate) struct Findings<'a> {
     service: &'a AdminService,
@@ -234,7 +234,8 @@ impl<'a> Findings<'a> {
             .values()
             .filter(|received| is_recent(received.age));
         let nodes: Vec<_> = recent.map(|received| &received.report.about).collect();
-        let history = self.history_remedy();
+        let space_use = SpaceUse::read(self.view)?;
+        let mut garbage_at_quota = 0;
         let mut at_quota = Vec::new();
         let mut below_quota = Vec::new();
         for backend in self
@@ -247,10 +248,12 @@ impl<'a> Findings<'a> {
                 continue;
             }
             let backend = backend.with_reports(nodes.iter().copied());
-            self.add_split(&backend)?;
+            let split = backend.split(self.view)?;
+            self.add_split(&backend, split);
             let name = backend.row.name.as_str();
             if is_active && backend.is_near_quota(0) {
                 at_quota.push(name.to_owned());
+                garbage_at_quota += backend.reclaimable();
             } else if is_active {
                 below_quota.push(backend.row.name.clone());
             }
@@ -265,9 +268,8 @@ impl<'a> Findings<'a> {
                     ""
                 };
                 let what = format!(
-                    "the disk of backend {name} is nearly full, with {} left for objects; delete objects or add \
-                     storage{effect}{history}",
-                    bytes(disk.usable)
+                    "the disk of backend {name} is nearly full, with {}{effect}",
+                    space_use.explain_disk(disk, split)
                 );
                 self.add_about(Code::DiskFull, name, what);
             }
@@ -281,14 +283,15 @@ impl<'a> Findings<'a> {
         // `pack` fills one backend after the other by design.
         if !at_quota.is_empty() && below_quota.len() < self.health.replication_factor as usize {
             let what = format!(
-                "too few backends have space for new replicas: {} at 95 % of quota_bytes or more; raise it, delete \
-                 objects or add a backend{history}",
-                at_quota.join(", ")
+                "too few backends have space for new replicas: {} at 95 % of quota_bytes or more; raise it, free \
+                 space or add a backend{}",
+                at_quota.join(", "),
+                space_use.remedies(garbage_at_quota)
             );
             self.add(Code::QuotaFull, what);
         }
         self.class_space(&below_quota);
-        self.advise_on_space();
+        self.advise_on_space(&space_use);
         Ok(())
     }
 

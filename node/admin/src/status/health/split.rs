@@ -1,21 +1,17 @@
 //! What takes up each backend's space, and the commands that free it.
 
 use api_admin::proto::BackendSpace;
-use node_storage::replicas::BackendView;
-use raft_machine::Fault;
+use node_storage::replicas::{BackendView, SpaceSplit};
 
 use super::Findings;
-
-const FREE_HISTORY: &str = "History keeps deleted objects: see `holdfast admin buckets history show`, and free them \
-                            with `holdfast admin buckets history set BUCKET --window LENGTH` or `holdfast admin \
-                            snapshots delete BUCKET NAME`";
-const FREE_GARBAGE: &str = "Garbage is freed once it is due: see `holdfast admin backends garbage`, and start a pass \
-                            with `holdfast admin jobs run collect`";
+use crate::space_use::{FREE_GARBAGE, FREE_HISTORY, FREE_UPLOADS, SpaceUse};
 
 impl Findings<'_> {
-    pub(super) fn add_split(&mut self, backend: &BackendView) -> Result<(), Fault> {
-        let split = backend.split(self.view)?;
-        let is_size_known = backend.disk.is_some_and(|disk| disk.total > 0);
+    pub(super) fn add_split(&mut self, backend: &BackendView, split: SpaceSplit) {
+        // Without inodes no byte is usable, so the free ones would count as other files.
+        let is_size_known = backend
+            .disk
+            .is_some_and(|disk| disk.total > 0 && !disk.lacks_inodes);
         let mut space = BackendSpace::default();
         space.backend = backend.row.name.to_string();
         let policy = self.service.backends.policy();
@@ -31,23 +27,20 @@ impl Findings<'_> {
         space.free_bytes = split.free;
         space.other_bytes = is_size_known.then_some(split.other);
         self.health.spaces.push(space);
-        Ok(())
     }
 
-    pub(super) fn advise_on_space(&mut self) {
+    pub(super) fn advise_on_space(&mut self, space_use: &SpaceUse) {
+        let advice = &mut self.health.space_advice;
         if self.health.history_bytes > 0 {
-            self.health.space_advice.push(FREE_HISTORY.to_owned());
+            advice.push(format!("History keeps deleted objects: {FREE_HISTORY}"));
+        }
+        if space_use.uploads > 0 {
+            advice.push(format!(
+                "Incomplete multipart uploads keep their parts: {FREE_UPLOADS}"
+            ));
         }
         if self.health.spaces.iter().any(|space| space.garbage_bytes > 0) {
-            self.health.space_advice.push(FREE_GARBAGE.to_owned());
-        }
-    }
-
-    /// The last sentence of a problem about a lack of space. Empty if history retains nothing.
-    pub(super) fn history_remedy(&self) -> String {
-        match self.health.history_bytes {
-            0 => String::new(),
-            _ => format!(". {FREE_HISTORY}"),
+            advice.push(format!("Garbage is freed once it is due: {FREE_GARBAGE}"));
         }
     }
 }

@@ -34,6 +34,7 @@ fn report(world: &World, usable: &[u64]) {
             DiskSpace {
                 preallocated: 0,
                 deficit: 0,
+                lacks_inodes: false,
                 usable,
                 reserve: 1000,
                 total: usable.saturating_add(GIB),
