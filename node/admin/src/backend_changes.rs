@@ -329,7 +329,8 @@ impl AdminService {
         }
         Err(backend.refuse(&format!(
             "cannot be drained: {needed} bytes must move, but the quotas and disks of the other backends allow only \
-             {room}; raise a quota, free space or add a backend{}", self.space_remedies(backend)?
+             {room}; raise a quota, free space or add a backend{}",
+            self.space_remedies(backend)?
         )))
     }
 
@@ -344,7 +345,8 @@ impl AdminService {
         };
         Err(backend.refuse(&format!(
             "cannot be drained: {needed} bytes must move, but the quotas and disks of the backends that can take them \
-             allow only {free}; raise a quota or a max_object_size, or add a backend to their storage class{}", self.space_remedies(backend)?
+             allow only {free}; raise a quota or a max_object_size, or add a backend to their storage class{}",
+            self.space_remedies(backend)?
         )))
     }
 

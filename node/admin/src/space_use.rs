@@ -71,7 +71,8 @@ impl SpaceUse {
     /// The resource that a full disk lacks, its largest consumer, and the remedy for that one.
     pub(crate) fn explain_disk(&self, disk: DiskSpace, split: SpaceSplit) -> String {
         if disk.lacks_inodes {
-            return "no inodes left for objects; see `df -i`, and remove other files from that file system or add storage".to_owned();
+            return "no inodes left for objects; see `df -i`, and remove other files from that file system or \
+                    add storage".to_owned();
         }
         let reserve = disk.free_reserve();
         let data = split.stored.saturating_add(split.garbage);

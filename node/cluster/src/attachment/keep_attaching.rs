@@ -92,7 +92,7 @@ impl AttachParts {
     async fn check_writes(&self, name: &BackendName, path: &Path) {
         let mut write = std::pin::pin!(crate::enrollment::directory::try_write(path));
         let outcome = tokio::time::timeout(SLOW_WRITE, &mut write).await;
-        if !matches!(outcome, Ok(Ok(_))) {
+        if !matches!(outcome, Ok(Ok(()))) {
             self.backends.suspect_disk(name);
         }
         if outcome.is_err() {

@@ -6,7 +6,8 @@ use node_backend::Operation;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_crypto::{ClusterSecret, SEALED_OVERHEAD};
 use node_storage::testing::{World, bytes, until};
-use raft_machine::queries;
+use raft_machine::{job_rows, queries};
+use raft_types::rules::JobRow;
 
 use super::seal::SealedPieces;
 use super::*;
@@ -278,16 +279,14 @@ async fn c3_the_end_of_a_quarantine_deletes_what_the_restored_state_has_never_he
     new.shutdown().await;
 }
 
-#[tokio::test]
-async fn the_log_is_backed_up_while_a_snapshot_is_written() {
-    let world = World::new().await;
+fn eager_shipper(world: &World) -> shipper::Shipper {
     let file = node_config::Loader::new().text("test", "backends: [{name: memory, type: memory}]");
     let mut node = file.load().unwrap().config.node;
     node.backup.log_interval = std::time::Duration::ZERO;
     node.backup.interval = std::time::Duration::ZERO;
     let backup = Backup::new(world.metadata.clone(), Arc::new(secret(1)));
     let markers = markers::MarkerKeeper::new(backup.clone(), Arc::clone(&world.attached), true);
-    let shipper = shipper::Shipper {
+    shipper::Shipper {
         backup,
         markers: Arc::new(markers),
         backends: Arc::clone(&world.attached),
@@ -297,7 +296,27 @@ async fn the_log_is_backed_up_while_a_snapshot_is_written() {
         log: node.metadata,
         progress: Default::default(),
         ledger: Default::default(),
-    };
+    }
+}
+
+#[tokio::test]
+async fn a_failed_survey_reports_its_error_and_no_drain() {
+    let world = World::new().await;
+    let damage = job_rows::replace(&world.metadata.local(), JobRow::RestoreFloor, vec![0xff_u8]).unwrap();
+    world.metadata.execute(damage).await.unwrap();
+    Box::pin(eager_shipper(&world).step()).await.unwrap();
+    let problems = world.local_status.describe(0, 0).problems.concat();
+    assert!(
+        problems.contains("restore-floor") && !problems.contains("drain"),
+        "{problems}"
+    );
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_log_is_backed_up_while_a_snapshot_is_written() {
+    let world = World::new().await;
+    let shipper = eager_shipper(&world);
     let saved = || position::Position::read(&world.metadata.local()).unwrap();
     Box::pin(shipper.step()).await.unwrap();
     world.put("before", &bytes(1, 100)).await.unwrap();
