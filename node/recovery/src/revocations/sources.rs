@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 
 use raft::View;
 use raft_machine::apply::RecoveryStep;
-use raft_machine::{Fault, queries};
+use raft_machine::{Fault, job_rows, queries};
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
 use raft_types::current::Feature;
+use raft_types::rules::JobRow;
 use raft_types::{Incarnation, IncarnationCounter, limits};
 use serde_json::json;
 
@@ -25,16 +26,12 @@ pub(super) struct Sources {
     pub(super) has_unknown: bool,
 }
 
-/// The row in `jobs` for the recovery that began an incarnation.
-fn row_name(counter: IncarnationCounter, tag: u64) -> String {
-    format!("recovery-sources-{}", Incarnation { counter, tag })
-}
-
 impl Sources {
     /// What the recovery that began an incarnation has read. Releases up to 0.5.0 have left no record.
     pub(super) fn of_recovery(view: &View, counter: IncarnationCounter, tag: u64) -> Result<Self, Fault> {
-        let row = queries::job(view, &row_name(counter, tag))?;
-        let indexes: Option<BTreeMap<String, u64>> = serde_json::from_slice(&row.cursor).ok();
+        let row = JobRow::RecoverySources(Incarnation { counter, tag });
+        let indexes: Option<BTreeMap<String, u64>> =
+            job_rows::read(view, row, |value| serde_json::from_slice(&value))?;
         Ok(Self {
             has_unknown: indexes.is_none(),
             indexes: indexes.unwrap_or_default(),
@@ -84,7 +81,11 @@ impl Sources {
         let Some((counter, row)) = queries::incarnations(&view)?.pop().filter(|_| can_store) else {
             return Ok(());
         };
-        let job = row_name(counter, row.tag);
+        let job = JobRow::RecoverySources(Incarnation {
+            counter,
+            tag: row.tag,
+        })
+        .name();
         let change = JobChange::MoveCursor(MoveCursor {
             from: queries::job(&view, &job)?.cursor,
             to: text.into(),

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use crate::commands::command::Command;
 use crate::commands::{ControlJob, JobChange, MoveCursor};
 use crate::keys::JobKey;
-use crate::{BackendId, BucketId};
+use crate::{BackendId, BucketId, Incarnation};
 
 /// A row of `jobs`. Its value is the row's cursor: a protobuf message, unless another encoding is named here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +27,8 @@ pub enum JobRow<'a> {
     RestoreFloor,
     /// Paused while the hold lasts. The index, the time and the resumed jobs, separated by spaces.
     RecoveryHold,
+    /// The states that were read by the recovery that began this incarnation: a JSON map from incarnation to log index.
+    RecoverySources(Incarnation),
     /// The fingerprint of the last recovery kit, as raw bytes.
     RecoveryKit,
     /// The expiry clock, as 8 big-endian bytes.
@@ -80,6 +82,7 @@ impl<'a> JobRow<'a> {
             Self::BackupSizes => "backup-sizes".to_owned(),
             Self::RestoreFloor => "restore-floor".to_owned(),
             Self::RecoveryHold => "recovery-hold".to_owned(),
+            Self::RecoverySources(incarnation) => format!("recovery-sources-{incarnation}"),
             Self::RecoveryKit => "recovery-kit".to_owned(),
             Self::ExpiryClock => "expiry_clock".to_owned(),
             Self::LatestRewind => "clock_rewind".to_owned(),
@@ -116,7 +119,11 @@ impl<'a> JobRow<'a> {
             Self::Marker(backend),
             Self::MarkerConflict,
         ];
-        let found = candidates.into_iter().find(|row| row.name() == name);
+        let sources = id.parse().ok().map(Self::RecoverySources);
+        let found = candidates
+            .into_iter()
+            .chain(sources)
+            .find(|row| row.name() == name);
         found.unwrap_or(Self::Job(name))
     }
 
@@ -133,6 +140,8 @@ impl<'a> JobRow<'a> {
             Self::MarkerConflict | Self::Comparisons(_) | Self::CopiedLock(_) | Self::RecoveryKit => {
                 OnRecovery::Kept
             }
+            // Later recoveries order the branches of history by it.
+            Self::RecoverySources(_) => OnRecovery::Kept,
             // Work resumes from the recovered progress. The restore's report names the pauses that it takes back.
             Self::Job(_) | Self::Recheck(_) | Self::Spending(..) | Self::BackupSizes | Self::RestoreFloor => {
                 OnRecovery::Kept
@@ -158,6 +167,8 @@ impl<'a> JobRow<'a> {
             Self::Comparisons(_) => OnDamage::Fail,
             // Copies then get the bucket's default retention.
             Self::CopiedLock(_) => OnDamage::Absent,
+            // A later recovery then keeps only the access that both states give.
+            Self::RecoverySources(_) => OnDamage::Absent,
             // The work is repeated, within the backends' budgets.
             Self::Job(_)
             | Self::BackupSizes
@@ -195,6 +206,10 @@ mod tests {
     fn stored_names_are_pinned() {
         let bucket = BucketId(5_000_000_000);
         let backend = BackendId(12);
+        let incarnation = Incarnation {
+            counter: crate::IncarnationCounter(2),
+            tag: 255,
+        };
         for (row, name) in [
             (JobRow::Job("replicate-buckets"), "replicate-buckets"),
             (JobRow::BackupPosition, "backup"),
@@ -202,6 +217,10 @@ mod tests {
             (JobRow::BackupSizes, "backup-sizes"),
             (JobRow::RestoreFloor, "restore-floor"),
             (JobRow::RecoveryHold, "recovery-hold"),
+            (
+                JobRow::RecoverySources(incarnation),
+                "recovery-sources-0000000200000000000000ff",
+            ),
             (JobRow::RecoveryKit, "recovery-kit"),
             (JobRow::ExpiryClock, "expiry_clock"),
             (JobRow::LatestRewind, "clock_rewind"),
