@@ -1,7 +1,7 @@
 //! Intersects Allows by action and resource, and grants by place.
 //!
-//! An Allow gives each of its actions on each of its resources. Two Allows with equal conditions therefore both give
-//! their common actions on their common resources. Patterns that merely overlap count as having nothing in common.
+//! An Allow gives each of its actions on each of its resources. Two Allows with equal principals and conditions therefore
+//! both give their common actions on their common resources. Patterns that merely overlap count as disjoint.
 
 use std::collections::BTreeSet;
 
@@ -34,6 +34,7 @@ impl<'a> Allow<'a> {
         statements
             .iter()
             .filter(|other| other["Condition"] == self.statement["Condition"])
+            .filter(|other| other["Principal"] == self.statement["Principal"])
             .filter_map(Allow::parse)
             .collect()
     }

@@ -7,7 +7,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use allows::{Allow, common_grants, is_granted};
-use api_s3::documents::{Policy, SessionPolicy};
+use api_s3::documents::{MAX_POLICY_BYTES, Policy, SessionPolicy};
 use raft_machine::teams::{self, Entities};
 use raft_types::records::UserRecord;
 use raft_types::teams::{EntityKey, EntityKind, EntityRecord, MAX_ENTITY_BYTES, NamedText};
@@ -66,14 +66,44 @@ fn edit(document: &mut NamedText, change: impl FnOnce(&mut Vec<Value>)) {
 /// Keeps the Allows that both states give an entity, and the Denies of either.
 pub fn merge(key: &EntityKey, ours: &Entities, theirs: &Entities) -> EntityRecord {
     let by_text = merge_with(key, ours, theirs, |_, _| Vec::new());
-    let by_parts = merge_with(key, ours, theirs, |statement, others| {
-        Allow::parse(statement).map_or_else(Vec::new, |allow| allow.within(others))
-    });
+    let by_parts = merge_with(key, ours, theirs, common_parts);
     if is_within_limits(&by_parts, &by_text) {
         by_parts
     } else {
         by_text
     }
+}
+
+/// The Allows that both bucket policies give, and the Denies of either. `None` stands for no policy.
+pub fn merge_bucket_policies(ours: Option<&str>, theirs: Option<&str>) -> Option<String> {
+    let ours = ours.map(Policy::json_statements).unwrap_or_default();
+    let theirs = theirs.map(Policy::json_statements).unwrap_or_default();
+    let mut kept = Vec::new();
+    let mut parts = Vec::new();
+    for statement in ours {
+        if is_deny(&statement) || theirs.contains(&statement) {
+            kept.push(statement);
+        } else {
+            parts.extend(common_parts(&statement, &theirs));
+        }
+    }
+    for deny in theirs.into_iter().filter(is_deny) {
+        if !kept.contains(&deny) {
+            kept.push(deny);
+        }
+    }
+    let text = |all: &[Value]| {
+        (!all.is_empty()).then(|| json!({"Version": "2012-10-17", "Statement": all}).to_string())
+    };
+    let by_text = text(&kept);
+    kept.extend(parts);
+    text(&kept)
+        .filter(|by_parts| by_parts.len() as u64 <= MAX_POLICY_BYTES)
+        .or(by_text)
+}
+
+fn common_parts(statement: &Value, others: &[Value]) -> Vec<Value> {
+    Allow::parse(statement).map_or_else(Vec::new, |allow| allow.within(others))
 }
 
 /// An intersection can be larger than either policy. A document that `fallback` has too is no reason to prefer that.

@@ -202,3 +202,24 @@ fn dropped_rights_are_listed() {
         ]
     );
 }
+
+#[test]
+fn bucket_policies_intersect_only_for_equal_principals() {
+    let document = |user: &str, action: &str, path: &str| {
+        let resource = format!("arn:aws:s3:::{path}");
+        let statement = json!({"Effect": "Allow", "Principal": {"AWS": user}, "Action": [action], "Resource": [resource]});
+        json!({"Version": "2012-10-17", "Statement": [statement]}).to_string()
+    };
+    let ours = document("ann", "s3:*", "app/ann/*");
+    let too_long = format!("app/ann/{}", "a".repeat(20 << 10));
+    for (user, action, path, kept_path) in [
+        ("ann", "s3:GetObject", "app/*", Some("app/ann/*")),
+        ("bob", "s3:GetObject", "app/*", None),
+        ("ann", "s3:PutBucketPolicy", "app/*", None),
+        ("ann", "s3:GetObject", too_long.as_str(), None),
+    ] {
+        let theirs = document(user, action, path);
+        let expected = kept_path.map(|path| document(user, action, path));
+        assert_eq!(merge_bucket_policies(Some(&ours), Some(&theirs)), expected);
+    }
+}

@@ -1,7 +1,7 @@
 //! Applies each document kind's restore rule.
 
 use api_s3::documents::{BucketDocuments, Policy, PublicAccessBlock};
-use node_identity::narrowing::is_deny;
+use node_identity::narrowing::merge_bucket_policies;
 use node_storage::objects::{UNRECORDED_WEBSITE_ADVICE, default_key_name};
 use raft::View;
 use raft_machine::apply::Revocation;
@@ -10,7 +10,6 @@ use raft_types::BucketId;
 use raft_types::current::{DocumentKind, Feature, Table};
 use raft_types::records::{BucketDocument, BucketRecord};
 use raft_types::rules::recovery::DocumentOnRestore;
-use serde_json::json;
 
 use super::Comparison;
 use crate::rebuild::RebuildError;
@@ -34,16 +33,6 @@ fn parsed(view: &View, bucket: BucketId, kind: DocumentKind) -> Result<BucketDoc
 
 fn public_access_block(view: &View, bucket: BucketId) -> Result<PublicAccessBlock, Fault> {
     Ok(parsed(view, bucket, DocumentKind::PublicAccessBlock)?.block)
-}
-
-/// The Allows of both policies and the Denies of either.
-fn common_policy(ours: Option<&str>, theirs: Option<&str>) -> Option<String> {
-    let mut kept = ours.map(Policy::json_statements).unwrap_or_default();
-    let mut theirs = theirs.map(Policy::json_statements).unwrap_or_default();
-    kept.retain(|statement| is_deny(statement) || theirs.contains(statement));
-    theirs.retain(|statement| is_deny(statement) && !kept.contains(statement));
-    kept.extend(theirs);
-    (!kept.is_empty()).then(|| json!({"Version": "2012-10-17", "Statement": kept}).to_string())
 }
 
 impl Comparison<'_> {
@@ -87,7 +76,7 @@ impl Comparison<'_> {
         let ours = text(&view, bucket, kind)?;
         let theirs = text(&self.later, bucket, kind)?;
         Ok(match kind {
-            DocumentKind::Policy => common_policy(ours.as_deref(), theirs.as_deref()),
+            DocumentKind::Policy => merge_bucket_policies(ours.as_deref(), theirs.as_deref()),
             DocumentKind::Acl => None,
             DocumentKind::PublicAccessBlock => {
                 let mut block = public_access_block(&view, bucket)?;
