@@ -5,10 +5,11 @@ use node_identity::narrowing::merge_bucket_policies;
 use node_storage::objects::{UNRECORDED_WEBSITE_ADVICE, default_key_name};
 use raft::View;
 use raft_machine::apply::Revocation;
-use raft_machine::{Fault, queries};
+use raft_machine::{Fault, history, queries};
 use raft_types::BucketId;
 use raft_types::current::{DocumentKind, Feature, Table};
 use raft_types::records::{BucketDocument, BucketRecord};
+use raft_types::rules::dropped_with_owner;
 use raft_types::rules::recovery::DocumentOnRestore;
 
 use super::Comparison;
@@ -218,7 +219,13 @@ impl Comparison<'_> {
         };
         let is_unchanged = later.is_some() && text(&self.later, bucket, kind)? == Some(ours.text);
         let theirs = queries::document(&self.later, bucket, kind)?.map_or(0, |row| row.since.index);
-        if is_unchanged || self.is_only_ours(Table::Documents, ours.since.index, theirs)? {
+        // A change of owner on the later branch could not delete a rule that only ours has.
+        let before = history::live_or_deleted_bucket(&self.before, bucket)?;
+        let ends_with_owner =
+            dropped_with_owner(kind) && before.is_some_and(|before| before.owner != record.owner);
+        if is_unchanged
+            || (!ends_with_owner && self.is_only_ours(Table::Documents, ours.since.index, theirs)?)
+        {
             return Ok(());
         }
         let what = format!("the earlier {} of bucket {}", kind.description(), record.name);

@@ -1,11 +1,12 @@
 //! Carries over the site pair and the replication roles of buckets.
 
 use raft_machine::apply::Revocation;
-use raft_machine::{pair, queries, replication};
+use raft_machine::{Fault, pair, queries, replication};
 use raft_types::current::{Feature, Table};
 use raft_types::pair::{PairRecord, PairState};
-use raft_types::records::Versioning;
-use raft_types::replication::Role;
+use raft_types::records::{BucketRecord, Versioning};
+use raft_types::replication::{Role, SiteRecord};
+use raft_types::{BucketId, BucketName};
 
 use super::Comparison;
 use crate::rebuild::RebuildError;
@@ -39,6 +40,14 @@ fn common_pair(ours: Option<PairRecord>, theirs: Option<PairRecord>) -> Option<P
     }
 }
 
+fn has_same_role(one: &SiteRecord, other: &SiteRecord) -> bool {
+    one.role == other.role && one.user == other.user
+}
+
+fn setup_advice(bucket: &BucketName) -> String {
+    format!("bucket {bucket} needs `holdfast admin buckets replication setup` again, first at the standby")
+}
+
 impl Comparison<'_> {
     pub(super) fn site_pair(&mut self) -> Result<(), RebuildError> {
         let ours = pair::get(&self.draft.view())?;
@@ -52,7 +61,8 @@ impl Comparison<'_> {
             kept = common_pair(ours.clone(), kept);
             self.report.warnings.insert(
                 "both histories may have changed the site pair, so this site accepts only the writes and the link key \
-                 that both accept; see `holdfast admin cluster site status`, then pair the sites again or unpair them"
+                 that both accept; repeat `holdfast admin site invite` and `site pair`, and if this site is fenced, \
+                 then run `site demote` or `site promote --force` here; or end the pair with `site unpair`"
                     .to_owned(),
             );
         }
@@ -65,30 +75,20 @@ impl Comparison<'_> {
         Ok(())
     }
 
+    /// Runs after [`site_pair`](Self::site_pair), whose result decides which buckets are covered.
     pub(super) fn replication_roles(&mut self) -> Result<(), RebuildError> {
         let view = self.draft.view();
+        let is_paired = pair::get(&view)?.is_some();
         for (bucket, record) in queries::buckets_after(&view, None, usize::MAX)? {
             let name = &record.name;
-            let exists =
-                queries::bucket(&self.later, bucket)?.is_some_and(|later| later.created == record.created);
             let ours = replication::site(&view, bucket)?.unwrap_or_default();
-            let mut kept = replication::site(&self.later, bucket)?.unwrap_or_default();
-            if !exists || (ours.role == kept.role && ours.user == kept.user) {
-                continue;
+            let mut kept = self.kept_role(bucket, &record, &ours)?;
+            // Without a pair, no command uncovers a bucket or gives it a role.
+            if kept.is_covered() && !is_paired {
+                kept = SiteRecord::default();
             }
-            let advice = format!("bucket {name} needs `replication setup` again");
-            // Roles have no revisions, so either may be the newer one.
-            if self.fork.is_ours_unread {
-                // The site pair decides the role of a bucket that it covers.
-                if (ours.is_covered() && (kept.is_covered() || kept.role.is_none()))
-                    || (kept.is_covered() && ours.user.is_none() && !kept.is_standby())
-                {
-                    continue;
-                }
-                // A standby without a user accepts neither clients' writes nor replicated ones.
-                kept.role = (ours.is_standby() || kept.is_standby()).then_some(Role::Standby);
-                kept.user = None;
-                self.report.warnings.insert(advice.clone());
+            if has_same_role(&ours, &kept) {
+                continue;
             }
             let is_site = kept.is_covered() || kept.role.is_none();
             let takes_role = is_site || record.versioning == Versioning::Enabled;
@@ -97,9 +97,60 @@ impl Comparison<'_> {
                 let what = format!("the earlier replication role of bucket {name}");
                 self.report.revoked.insert(what);
             } else {
-                self.report.warnings.insert(advice);
+                self.report.warnings.insert(setup_advice(name));
             }
         }
         Ok(())
+    }
+
+    /// A record with the role and the user that a bucket keeps.
+    fn kept_role(
+        &mut self,
+        bucket: BucketId,
+        record: &BucketRecord,
+        ours: &SiteRecord,
+    ) -> Result<SiteRecord, Fault> {
+        let later = queries::bucket(&self.later, bucket)?;
+        let Some(later) = later.filter(|later| later.created == record.created) else {
+            return Ok(ours.clone());
+        };
+        let mut theirs = replication::site(&self.later, bucket)?.unwrap_or_default();
+        // A role needs versioning, which never returns to `Off`. Such a branch has neither carried ours nor removed it.
+        let never_had_role = later.versioning == Versioning::Off && theirs.user.is_none();
+        if never_had_role && ours.role.is_some() && !ours.is_covered() && !self.fork.has_lost_source {
+            return Ok(ours.clone());
+        }
+        if !self.fork.is_ours_unread || has_same_role(ours, &theirs) {
+            return Ok(theirs);
+        }
+
+        // Roles have no revisions, so either may be the newer one. The site pair decides for a bucket that it covers.
+        if ours.is_covered() && (theirs.is_covered() || theirs.role.is_none()) {
+            return Ok(ours.clone());
+        }
+        if theirs.is_covered() && ours.user.is_none() {
+            // A pair refuses writes only in the buckets that it covers.
+            let later_pair = pair::get(&self.later)?;
+            let is_covered = pair::get(&self.draft.view())?
+                .is_some_and(|kept| kept.state == PairState::Fenced || later_pair.as_ref() == Some(&kept));
+            if is_covered && !ours.is_standby() {
+                return Ok(theirs);
+            }
+            if !theirs.is_standby() {
+                return Ok(ours.clone());
+            }
+        }
+        // A standby without a user accepts neither clients' writes nor replicated ones.
+        theirs.role = (ours.is_standby() || theirs.is_standby()).then_some(Role::Standby);
+        theirs.user = None;
+        let name = &record.name;
+        self.report.warnings.insert(setup_advice(name));
+        if theirs.is_standby() {
+            self.report.warnings.insert(format!(
+                "bucket {name} is a standby in one history, so it refuses writes; if it should be the primary, run \
+                 `holdfast admin buckets replication promote {name} --force`"
+            ));
+        }
+        Ok(theirs)
     }
 }

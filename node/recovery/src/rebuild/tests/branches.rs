@@ -6,14 +6,14 @@ use raft_machine::apply::{RecoveryStep, Revocation};
 use raft_machine::{pair, queries, replication};
 use raft_types::commands::{BucketTarget, ConfigureBucket, SetBucketOwner};
 use raft_types::current::Command;
-use raft_types::pair::PairState;
+use raft_types::pair::{PairChange, PairState};
 use raft_types::records::{AccessKeyRecord, BucketDocument, DocumentKind, UserRecord};
 use raft_types::replication::ReplicationChange;
 use raft_types::{BucketId, PrincipalName};
 use serde_json::json;
 
 use super::Site;
-use super::replication::{demote, execute, set_pair};
+use super::replication::{demote, execute, put_documents, set_pair};
 use super::revocations::put_user;
 use crate::rebuild::draft::Draft;
 use crate::revocations::{AccessReport, documents};
@@ -58,6 +58,10 @@ fn change(draft: &mut Draft, row: Revocation) {
     draft.apply(RecoveryStep::Revoke(Box::new(row)), "a row").unwrap();
 }
 
+fn advises(report: &AccessReport, command: &str) -> bool {
+    report.warnings.iter().any(|warning| warning.contains(command))
+}
+
 async fn set_owner(world: &World, owner: &str) {
     let set = SetBucketOwner::new(BUCKET, owner.parse().unwrap());
     execute(world, Command::SetBucketOwner(set)).await;
@@ -73,6 +77,7 @@ async fn an_owner_stays_only_if_the_changes_are_ordered() {
         let mut branches = Branches::new().await;
         let early = (!has_read_ours).then(|| branches.fork());
         set_owner(&branches.ours.old, "ann").await;
+        put_documents(&branches.ours.old, "rule").await;
         let first = branches.ours.backup.take();
         branches.ours.back_up().await;
         branches.spare.backup = std::mem::replace(&mut branches.ours.backup, first);
@@ -86,6 +91,9 @@ async fn an_owner_stays_only_if_the_changes_are_ordered() {
         let (draft, report) = branches.spare.restore_over(theirs.view());
         let record = queries::bucket(&draft.view(), BUCKET).unwrap().unwrap();
         assert_eq!(record.owner.as_str(), expected, "{report:?}");
+        let kind = raft_types::current::DocumentKind::Notification;
+        let rule = documents::text(&draft.view(), BUCKET, kind).unwrap();
+        assert_eq!(rule.is_some(), expected == "ann", "{report:?}");
         branches.shutdown().await;
     }
 }
@@ -104,6 +112,7 @@ async fn differing_replication_roles_accept_no_writes() {
     let (draft, report) = branches.restore_over(&theirs).await;
     let site = replication::site(&draft.view(), BUCKET).unwrap().unwrap();
     assert!(site.is_standby() && site.user.is_none(), "{report:?}");
+    assert!(advises(&report, "buckets replication promote"), "{report:?}");
     branches.shutdown().await;
 }
 
@@ -128,6 +137,58 @@ async fn differing_site_pairs_keep_no_replaced_key_or_role() {
         );
         branches.shutdown().await;
     }
+}
+
+#[tokio::test]
+async fn undoing_a_restore_keeps_a_role_that_it_could_not_carry() {
+    let mut ours = Box::pin(Site::new(Options::default())).await;
+    ours.back_up().await;
+    demote(&ours).await;
+    let spare = Box::pin(Site::new(Options::default())).await;
+    let mut branches = Branches { ours, spare };
+    let theirs = branches.fork();
+    assert!(!replication::is_standby(&theirs.view(), BUCKET).unwrap());
+
+    let (draft, report) = branches.restore_over(&theirs).await;
+    let site = replication::site(&draft.view(), BUCKET).unwrap().unwrap();
+    assert!(site.is_standby() && site.user.is_some(), "{report:?}");
+    branches.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_fenced_pair_covers_the_buckets_of_either_branch() {
+    let mut branches = Branches::new().await;
+    set_pair(&branches.ours.old, Some((PairState::Primary, "key"))).await;
+    execute(&branches.ours.old, PairChange::Cover(BUCKET).command()).await;
+    set_pair(&branches.ours.old, Some((PairState::Standby, "key"))).await;
+    let theirs = branches.fork();
+    execute(&branches.ours.old, PairChange::Uncover(BUCKET).command()).await;
+    set_pair(&branches.ours.old, None).await;
+
+    let (draft, report) = branches.restore_over(&theirs).await;
+    assert!(advises(&report, "site promote --force"), "{report:?}");
+    let covering = pair::covering(&draft.view(), BUCKET).unwrap();
+    assert_eq!(
+        covering.map(|pair| pair.state),
+        Some(PairState::Fenced),
+        "{report:?}"
+    );
+    branches.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_dropped_pair_leaves_no_covered_bucket() {
+    let mut branches = Branches::new().await;
+    let mut theirs = branches.fork();
+    change(&mut theirs, Revocation::Pair(None));
+    set_pair(&branches.ours.old, Some((PairState::Primary, "key"))).await;
+    execute(&branches.ours.old, PairChange::Cover(BUCKET).command()).await;
+
+    let (draft, report) = branches.restore_over(&theirs).await;
+    assert_eq!(pair::get(&draft.view()).unwrap(), None);
+    let site = replication::site(&draft.view(), BUCKET).unwrap().unwrap();
+    assert!(!site.is_covered(), "{report:?}");
+    branches.shutdown().await;
 }
 
 #[tokio::test]

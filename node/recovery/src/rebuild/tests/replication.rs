@@ -21,7 +21,7 @@ pub(super) async fn demote(site: &Site) {
     execute(&site.old, Command::replication(BUCKET, demote)).await;
 }
 
-async fn put_documents(world: &World, text: &str) {
+pub(super) async fn put_documents(world: &World, text: &str) {
     for &(kind, _) in KINDS {
         let put = PutDocument {
             bucket: BUCKET,

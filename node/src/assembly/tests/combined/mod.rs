@@ -45,6 +45,7 @@ mod past_reports;
 mod past_rules;
 mod recoveries;
 mod redundancy;
+mod restore_conflicts;
 mod revocations;
 mod rollbacks;
 mod rules;

@@ -11,7 +11,7 @@ use super::world::World;
 
 type Key = (String, String);
 
-fn new_key(world: &mut World, user: &str) -> Key {
+pub(super) fn new_key(world: &mut World, user: &str) -> Key {
     let key = world.admin(&format!("access-keys create {user}"));
     ["access_key_id", "secret_access_key"]
         .map(|field| key[field].as_str().unwrap().to_owned())
@@ -219,7 +219,7 @@ fn put_policy(world: &World, effect: &str, user: &str) {
         .ok();
 }
 
-fn restore_from(world: &mut World, source: &str) -> String {
+pub(super) fn restore_from(world: &mut World, source: &str) -> String {
     world.node = None;
     let report = world
         .offline(&format!("restore {}", world.path(source).display()))
@@ -229,7 +229,7 @@ fn restore_from(world: &mut World, source: &str) -> String {
 }
 
 /// Deletes the automatic backups of an incarnation.
-fn lose_backups(world: &World, incarnation: u32) {
+pub(super) fn lose_backups(world: &World, incarnation: u32) {
     for file in ["disk1", "disk2"]
         .iter()
         .flat_map(|disk| files_under(&world.path(disk)))
