@@ -3,6 +3,7 @@
 //! A thin layer over [`raft`]. It registers each view as a running read, so data that the view references is not
 //! deleted during the request, and it converts failures to S3 errors.
 
+mod agreed_time;
 mod expiry_clock;
 mod expiry_time;
 mod reads;
@@ -33,6 +34,7 @@ use tokio::time::timeout;
 use crate::node_report::NodeReport;
 use crate::unavailable::unavailable;
 
+pub use agreed_time::AgreedTime;
 pub use expiry_clock::ClockReading;
 pub use expiry_time::ExpiryTime;
 pub(crate) use reads::ReadGuard;

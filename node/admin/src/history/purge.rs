@@ -5,12 +5,13 @@ use api_admin::proto::{PurgeKeyRequest, PurgeReport};
 use bytes::Bytes;
 use node_common::audit;
 use node_common::human::span;
+use node_storage::metadata::AgreedTime;
 use node_storage::objects::history::KeyVersions;
 use raft::View;
 use raft_machine::public_ids;
 use raft_machine::queries::{self, UploadEntry, UploadStart, UploadsQuery};
 use raft_types::history::{HistoryChange, MAX_TARGETS, VersionTarget, VersionTargets};
-use raft_types::{BucketId, MillisUtc, ObjectKey, VersionId};
+use raft_types::{BucketId, ObjectKey, VersionId};
 
 use super::lookup;
 use super::shared::{execute, gateway_failed, loggable, parse};
@@ -33,7 +34,7 @@ pub(super) async fn purge(
     service.gateway.prepare_purge().await.map_err(gateway_failed)?;
     let name = request.bucket.clone();
     let wanted = key.clone();
-    let agreed = service.metadata.agreed_now();
+    let agreed = service.metadata.agreed_time();
     let (mut report, targets) = service
         .query(move |tables| find(tables, &name, &wanted, only, agreed))
         .await?;
@@ -78,7 +79,7 @@ fn find(
     name: &str,
     key: &ObjectKey,
     only: Option<VersionId>,
-    agreed: MillisUtc,
+    agreed: AgreedTime,
 ) -> Result<(PurgeReport, Targets), Error> {
     let mut report = PurgeReport::default();
     let mut targets = Vec::new();

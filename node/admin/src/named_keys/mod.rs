@@ -55,7 +55,7 @@ impl NamedKeys for Administrator {
             DEFAULT_KEY => Vec::new(),
             _ => backups::describe(service, &record).await?,
         };
-        let agreed = service.metadata.agreed_now();
+        let agreed = service.metadata.agreed_time();
         // The scan can outlast the time limit of a query.
         let scan =
             raft_time::spawn_blocking(move || report::full(&view, &name, &record, agreed).map_err(fault));

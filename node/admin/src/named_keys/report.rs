@@ -2,10 +2,11 @@
 
 use api_admin::proto::{NamedKey, NamedKeyReport, NamedKeyUsage};
 use node_storage::keys::named;
+use node_storage::metadata::AgreedTime;
 use raft::View;
 use raft_machine::{Fault, history, queries};
+use raft_types::BucketId;
 use raft_types::named_key::{DEFAULT_KEY, KeyName, NamedKeyRecord, NamedKeyState};
-use raft_types::{BucketId, MillisUtc};
 
 const NOT_ERASED: &str = "A destruction does not erase object names and metadata, exports, replicas at other sites, or \
     copies under another key.";
@@ -42,7 +43,7 @@ pub(super) fn full(
     tables: &View,
     name: &KeyName,
     record: &NamedKeyRecord,
-    agreed: MillisUtc,
+    agreed: AgreedTime,
 ) -> Result<NamedKeyReport, Fault> {
     let mut report = NamedKeyReport::default();
     report.key = Some(summary(tables, name, record)?);

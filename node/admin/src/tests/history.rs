@@ -207,7 +207,7 @@ async fn purge_of_one_version_spares_the_others() {
         world.put("a", &bytes(seed, 10)).await.unwrap();
     }
     let versions = || {
-        let now = world.metadata.agreed_now();
+        let now = world.metadata.agreed_time();
         KeyVersions::read(&world.metadata.local(), BucketId(1), &"a".parse().unwrap(), now)
             .unwrap()
             .versions

@@ -11,7 +11,7 @@ use raft_types::MillisUtc;
 use raft_types::current::{Command, Feature};
 use raft_types::rules::JobRow;
 
-use super::{ExpiryTime, Metadata};
+use super::{AgreedTime, ExpiryTime, Metadata};
 use crate::bounded_clock::BoundedClock;
 use crate::clock_jumps::JumpDetector;
 
@@ -113,6 +113,11 @@ impl Metadata {
             return raft::Clock::now(&raft::SystemClock);
         }
         self.handle.agreed_time()
+    }
+
+    /// [`agreed_now`](Self::agreed_now), for the decisions that must take no other clock.
+    pub fn agreed_time(&self) -> AgreedTime {
+        AgreedTime(self.agreed_now())
     }
 
     /// The time for everything that ends data or keys by age. At most [`agreed_now`](Self::agreed_now).

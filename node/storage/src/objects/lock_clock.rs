@@ -19,7 +19,7 @@ use super::errors::state_fault;
 use super::gateway::Gateway;
 use crate::bounded_clock::BoundedClock;
 use crate::lock_time::LockClockLead;
-use crate::metadata::RequestView;
+use crate::metadata::{AgreedTime, RequestView};
 
 /// The clock may gain one part in this many while it is behind agreed time.
 const CATCH_UP: u32 = 100;
@@ -28,10 +28,10 @@ const CATCH_UP: u32 = 100;
 pub(crate) struct LockClock(Mutex<BoundedClock>);
 
 impl LockClock {
-    fn estimate(&self, stored: MillisUtc, agreed: MillisUtc, now: Instant) -> MillisUtc {
+    fn estimate(&self, stored: MillisUtc, agreed: AgreedTime, now: Instant) -> MillisUtc {
         self.0
             .lock()
-            .estimate(stored, agreed, now, |elapsed, _| elapsed / CATCH_UP)
+            .estimate(stored, agreed.timestamp(), now, |elapsed, _| elapsed / CATCH_UP)
     }
 }
 
@@ -54,7 +54,7 @@ impl Gateway {
     /// Notes the stored time. Returns the command that advances it, if it is more than `lag` behind.
     pub(crate) fn observe_lock_clock(&self, stored: Option<MillisUtc>, lag: Duration) -> Option<Command> {
         let stored = stored?;
-        let agreed = self.parts.metadata.agreed_now();
+        let agreed = self.parts.metadata.agreed_time();
         let to = self.lock_clock.estimate(stored, agreed, raft_time::monotonic());
         (to > stored.plus_millis(lag.as_millis() as u64))
             .then_some(Command::AdvanceLockClock(AdvanceLockClock { to }))
@@ -77,7 +77,7 @@ impl Gateway {
         if let Some(command) = self.observe_lock_clock(stored, Duration::from_millis(250)) {
             self.execute(command).await?;
         }
-        let agreed = self.parts.metadata.agreed_now();
+        let agreed = self.parts.metadata.agreed_time();
         Ok(LockClockLead::of(stored, agreed))
     }
 }
@@ -85,6 +85,7 @@ impl Gateway {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::ExpiryTime;
 
     #[test]
     fn a_jump_of_the_wall_clock_is_not_followed() {
@@ -93,7 +94,7 @@ mod tests {
         let at = |elapsed, wall: u64| {
             let now = start + Duration::from_secs(elapsed);
             clock
-                .estimate(MillisUtc(1_000_000), MillisUtc(wall * 1000), now)
+                .estimate(MillisUtc(1_000_000), ExpiryTime::assumed(wall * 1000).into(), now)
                 .seconds()
         };
         assert_eq!(

@@ -35,7 +35,7 @@ impl Source {
         let view = self.gateway.parts.metadata.local();
         let lost = queries::current(&view, self.bucket, key)?;
         let held = lost.and_then(|object| object.attributes().cloned());
-        let agreed = self.gateway.parts.metadata.agreed_now();
+        let agreed = self.gateway.parts.metadata.agreed_time();
         let now = lock_time(&view, agreed)?.unwrap_or_default();
         Ok(inherit(held.unwrap_or_default(), source, now))
     }

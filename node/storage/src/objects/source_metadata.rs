@@ -61,7 +61,7 @@ impl Source {
                 .zip(held.retention)
                 .is_some_and(|(new, old)| new.mode != old.mode && new.until >= old.until);
             let metadata = &self.gateway.parts.metadata;
-            let lead = LockClockLead::read(&metadata.local(), metadata.agreed_now())?;
+            let lead = LockClockLead::read(&metadata.local(), metadata.agreed_time())?;
             for change in missing(&wanted, &held) {
                 if let ObjectChange::Retention(new) = &change
                     && lead.is_some_and(|lead| lead.forbids(&pair.copy, Some(*new), bypasses_governance))

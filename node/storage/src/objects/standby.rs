@@ -353,7 +353,7 @@ impl Gateway {
         bucket: BucketId,
         new: &mut ReplicaAttributes,
     ) -> Result<(), Fault> {
-        if let Some(lead) = LockClockLead::read(tables, self.parts.metadata.agreed_now())?
+        if let Some(lead) = LockClockLead::read(tables, self.parts.metadata.agreed_time())?
             && let Some(VersionEntry::Object(object)) = replication::addressed_entry(tables, bucket, new)?
             && lead.forbids(&object, new.retention, true)
         {

@@ -2,6 +2,7 @@
 
 use node_storage::jobs::KEY_DESTRUCTION;
 use node_storage::keys::named::{NamedKeyError, usage};
+use node_storage::metadata::ExpiryTime;
 use raft_machine::{named_keys, queries};
 use raft_types::named_key::NamedKeyState::{Destroyed, Disabled, Scheduled};
 use raft_types::named_key::{DEFAULT_KEY, Grantee, KeyName, NamedKeyRecord};
@@ -142,8 +143,8 @@ fn rewrap_and_decryption_stay_within_the_key() {
         queries::wrapped_blobs(&view, bucket, tenant.record(&world).newest()).unwrap(),
         1
     );
-    let now = queries::clock(&view).unwrap();
-    assert_eq!(usage(&view, &tenant.key, now).unwrap()[0].versions, 1);
+    let now = ExpiryTime::assumed(world.now());
+    assert_eq!(usage(&view, &tenant.key, now.into()).unwrap()[0].versions, 1);
     assert_eq!(world.get(&tenant.target).ok().text(), "secret");
 }
 

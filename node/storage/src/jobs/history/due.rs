@@ -8,7 +8,7 @@ use raft_types::history::{ExpireHistory, HistoryChange, HistoryRecord};
 use raft_types::{BucketId, MillisUtc};
 
 use super::snapshots;
-use crate::metadata::{ExpiryTime, Metadata};
+use crate::metadata::{AgreedTime, ExpiryTime, Metadata};
 use crate::rows;
 
 /// Expiry may be late by a hundredth of the window, up to this many milliseconds, so that a command covers many versions.
@@ -17,7 +17,7 @@ const MAX_DELAY: u64 = 10 * 60 * 1000;
 #[derive(Clone, Copy)]
 pub(super) struct Now {
     /// Creates snapshots, and ends history that is turned off.
-    agreed: MillisUtc,
+    agreed: AgreedTime,
     /// Ends snapshots and history.
     expiry: ExpiryTime,
 }
@@ -25,7 +25,7 @@ pub(super) struct Now {
 impl Now {
     pub(super) fn of(metadata: &Metadata) -> Self {
         Self {
-            agreed: metadata.agreed_now(),
+            agreed: metadata.agreed_time(),
             expiry: metadata.expiry_now(),
         }
     }
@@ -71,7 +71,7 @@ pub fn due_history_changes(
         bucket,
         record,
         Now {
-            agreed: now.timestamp(),
+            agreed: now.into(),
             expiry: now,
         },
     )
@@ -92,14 +92,14 @@ pub(super) fn changes(
         changes = snapshots::due(
             record.schedule.unwrap_or_default(),
             &history::snapshots(view, bucket)?,
-            now.agreed,
+            now.agreed.timestamp(),
             now.expiry,
         );
     }
     // Without a window, nothing is kept for its age, so a wrong clock cannot end anything early. Agreed time covers
     // the removals that a lagging expiry clock has not reached. Snapshots hold their versions by log position.
     let time = if record.window_millis == 0 {
-        now.agreed
+        now.agreed.timestamp()
     } else {
         now.expiry.timestamp()
     };

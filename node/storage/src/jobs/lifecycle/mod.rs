@@ -181,7 +181,7 @@ async fn delete(
     };
     let bucket = scan.bucket;
     let mut versions = Vec::new();
-    let lead = LockClockLead::read(&shared.metadata.local(), shared.metadata.agreed_now())?;
+    let lead = LockClockLead::read(&shared.metadata.local(), shared.metadata.agreed_time())?;
     for Expired { key, size, what, .. } in expired {
         if let Some(lead) = lead
             && let ExpiredItem::Noncurrent(name, _) = &what

@@ -18,7 +18,7 @@ use raft_types::{BucketId, BucketName, MillisUtc, ObjectKey, UploadId};
 use super::locks::Strengths;
 use super::transition::DueTransition;
 use crate::lock_time::lock_time;
-use crate::metadata::ExpiryTime;
+use crate::metadata::{AgreedTime, ExpiryTime};
 use crate::replicas::{Backends, StoragePolicy};
 
 const PAGE: usize = 1000;
@@ -75,6 +75,7 @@ pub struct ExpiryScan {
     /// Transitions in the latest page that are due, but would weaken a locked version.
     pub(super) blocked_transitions: u64,
     lock_clock: Option<MillisUtc>,
+    lock_cap: AgreedTime,
     is_replicated: bool,
     /// All keys up to this one have been scanned.
     pub(super) done: Bytes,
@@ -153,6 +154,7 @@ impl ExpiryScan {
             rules,
             day: settings.day.map_or(DAY_MILLIS, crate::jobs::millis),
             now: now.timestamp().0,
+            lock_cap: now.into(),
             versions: Some(if after.is_empty() {
                 VersionStart::Beginning
             } else {
@@ -184,7 +186,7 @@ impl ExpiryScan {
         self.sources.classes = policy.usable_classes(name);
         if !self.sources.classes.is_empty() {
             self.sources.strengths = Strengths::of(backends, view, policy, self.bucket)?;
-            self.lock_clock = lock_time(view, MillisUtc(self.now))?;
+            self.lock_clock = lock_time(view, self.lock_cap)?;
         }
         Ok(())
     }

@@ -8,7 +8,6 @@ use node_crypto::keys::MasterKey;
 use node_crypto::{KeyId, KeyVersion, MasterVersion};
 use raft::View;
 use raft_machine::named_keys;
-use raft_types::MillisUtc;
 use raft_types::current::{Outcome, Rejection};
 use raft_types::named_key::{
     DEFAULT_KEY, Grantee, KeyName, MAX_VERSIONS, MAX_WAIT, MIN_WAIT, NAMED_BIT, NamedKeyChange,
@@ -19,6 +18,7 @@ use super::access::require_level;
 use super::error::NamedKeyError;
 use super::usage::locked_versions;
 use crate::keys::{BucketKeys, KeysError};
+use crate::metadata::AgreedTime;
 
 const LIMITS: &str = "a cluster has at most 10,000 named keys, and a key at most 255 versions and 256 grants";
 
@@ -136,7 +136,7 @@ impl BucketKeys {
         if state == NamedKeyState::Scheduled {
             return Err(NamedKeyError::State(name.clone(), state));
         }
-        check_unlocked(self.metadata.local(), name, self.metadata.agreed_now()).await
+        check_unlocked(self.metadata.local(), name, self.metadata.agreed_time()).await
     }
 
     /// Leaves the key disabled.
@@ -148,7 +148,7 @@ impl BucketKeys {
     pub(crate) async fn destroy_named(&self, name: &KeyName) -> Result<bool, NamedKeyError> {
         // The index must not be newer than the view of the scan.
         let index = self.named(name)?.index;
-        check_unlocked(self.metadata.local(), name, self.metadata.agreed_now()).await?;
+        check_unlocked(self.metadata.local(), name, self.metadata.agreed_time()).await?;
         self.try_change(name, NamedKeyChange::Destroy(index)).await
     }
 
@@ -203,7 +203,7 @@ impl BucketKeys {
     }
 }
 
-async fn check_unlocked(view: View, name: &KeyName, agreed: MillisUtc) -> Result<(), NamedKeyError> {
+async fn check_unlocked(view: View, name: &KeyName, agreed: AgreedTime) -> Result<(), NamedKeyError> {
     let key = name.clone();
     let scan = raft_time::spawn_blocking(move || locked_versions(&view, &key, agreed));
     match scan.await.map_err(|_| KeysError::Ended)?? {

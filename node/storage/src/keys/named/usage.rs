@@ -9,9 +9,10 @@ use raft_machine::{Fault, ReadTables, history, named_keys};
 use raft_types::history::SnapshotName;
 use raft_types::named_key::{KeyName, NamedKeyRecord, NamedKeyState};
 use raft_types::records::{BucketRecord, Content, VersionEntry};
-use raft_types::{BucketId, BucketName, MillisUtc};
+use raft_types::{BucketId, BucketName};
 
 use crate::lock_time::lock_time;
+use crate::metadata::AgreedTime;
 use crate::rows;
 
 /// The data of one bucket under a named key.
@@ -32,7 +33,7 @@ pub struct KeyUsage {
 }
 
 /// Scans every bucket that has used the key. Blocks.
-pub fn usage(view: &View, name: &KeyName, agreed: MillisUtc) -> Result<Vec<KeyUsage>, Fault> {
+pub fn usage(view: &View, name: &KeyName, agreed: AgreedTime) -> Result<Vec<KeyUsage>, Fault> {
     let mut all = Vec::new();
     for (bucket, record) in buckets_of(view, name)? {
         let found = scan(view, name, bucket, record.name, agreed)?;
@@ -43,7 +44,7 @@ pub fn usage(view: &View, name: &KeyName, agreed: MillisUtc) -> Result<Vec<KeyUs
     Ok(all)
 }
 
-pub(super) fn locked_versions(view: &View, name: &KeyName, agreed: MillisUtc) -> Result<u64, Fault> {
+pub(super) fn locked_versions(view: &View, name: &KeyName, agreed: AgreedTime) -> Result<u64, Fault> {
     let mut locked = 0;
     for (bucket, record) in buckets_of(view, name)? {
         if record.lock.is_some() {
@@ -69,7 +70,7 @@ fn scan(
     name: &KeyName,
     id: BucketId,
     bucket: BucketName,
-    agreed: MillisUtc,
+    agreed: AgreedTime,
 ) -> Result<KeyUsage, Fault> {
     let uses_key =
         |content: &Content| named_keys::of_content(view, content).map(|key| key.as_ref() == Some(name));

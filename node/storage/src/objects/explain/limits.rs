@@ -114,7 +114,7 @@ impl Gateway {
         let stored = queries::lock_clock(tables).map_err(state_fault)?;
         Ok(match self.observe_lock_clock(stored, Duration::ZERO) {
             Some(Command::AdvanceLockClock(advance)) => Some(advance.to),
-            _ => lock_time(tables, self.parts.metadata.agreed_now()).map_err(state_fault)?,
+            _ => lock_time(tables, self.parts.metadata.agreed_time()).map_err(state_fault)?,
         })
     }
 }

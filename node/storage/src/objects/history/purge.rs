@@ -8,9 +8,10 @@ use raft::View;
 use raft_machine::{Fault, history, queries};
 use raft_types::history::{RemovedVersionKey, SnapshotName, SnapshotRecord};
 use raft_types::records::{Content, VersionEntry};
-use raft_types::{BucketId, MillisUtc, ObjectKey, VersionId};
+use raft_types::{BucketId, ObjectKey, VersionId};
 
 use crate::lock_time::lock_time;
+use crate::metadata::AgreedTime;
 use crate::objects::errors::state_fault;
 use crate::objects::gateway::Gateway;
 use crate::objects::verify::all_versions;
@@ -33,7 +34,7 @@ pub struct KeyVersions {
 
 impl KeyVersions {
     /// Blocks on the disk.
-    pub fn read(tables: &View, bucket: BucketId, key: &ObjectKey, agreed: MillisUtc) -> Result<Self, Fault> {
+    pub fn read(tables: &View, bucket: BucketId, key: &ObjectKey, agreed: AgreedTime) -> Result<Self, Fault> {
         let snapshots = history::snapshots(tables, bucket)?;
         let now = lock_time(tables, agreed)?;
         let mut found = Self::default();

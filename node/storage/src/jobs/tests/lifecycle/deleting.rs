@@ -126,7 +126,7 @@ async fn a_lock_clock_ahead_allows_no_expiry_or_purge() {
     configure(&world, Vec::new(), Some(BucketLock::default())).await;
     let id = bucket(&world).0;
     let key: ObjectKey = "k".parse().unwrap();
-    let now = world.metadata.agreed_now();
+    let now = world.metadata.agreed_time();
     let read = || KeyVersions::read(&world.metadata.local(), id, &key, now).unwrap();
     let version = read().versions[0];
     let retention = retained(RetentionMode::Compliance, 30_000).retention.unwrap();
