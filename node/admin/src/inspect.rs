@@ -75,9 +75,8 @@ impl AdminService {
         node: &NodeName,
         request: Request,
     ) -> Result<T, AssembleError> {
-        let mut io = Box::pin(self.access.dial(INSPECT_PROTOCOL, node)).await?.io;
-        send(&mut io, &request).await?;
-        receive(&mut io).await
+        let stream = Box::pin(self.access.dial(INSPECT_PROTOCOL, node)).await?;
+        exchange(stream, request).await
     }
 
     pub(crate) fn consensus_problems(&self) -> Vec<Finding> {
@@ -89,20 +88,9 @@ impl AdminService {
 
     /// Empty if the node does not respond.
     pub(crate) async fn problems_on(&self, node: &NodeName) -> Vec<Finding> {
-        let response = timeout(PROBLEMS_LIMIT, self.coded_problems_on(node)).await;
-        let problems = response.into_iter().flatten().flatten();
-        problems
-            .map(|(code, what)| Finding::new(Code::of_problem(&code), what).on_node(node.as_str()))
-            .collect()
-    }
-
-    async fn coded_problems_on(&self, node: &NodeName) -> Option<Vec<(String, String)>> {
-        if let Ok(coded) = self.ask(node, Request::CodedProblems).await {
-            return Some(coded);
-        }
-        // An earlier release closes the connection on a request that it does not know.
-        let texts: Vec<String> = self.ask(node, Request::Problems).await.ok()?;
-        Some(texts.into_iter().map(|what| (String::new(), what)).collect())
+        let dial = || Box::pin(self.access.dial(INSPECT_PROTOCOL, node));
+        let response = timeout(PROBLEMS_LIMIT, fetch_problems(node, dial)).await;
+        response.ok().flatten().unwrap_or_default()
     }
 
     /// The outer error means that the node cannot be asked, and the inner one that it cannot use the directory.
@@ -119,5 +107,63 @@ impl AdminService {
             self.ask(node, Request::Directory(path.to_owned())),
         )
         .await?
+    }
+}
+
+async fn exchange<T: DeserializeOwned>(mut stream: PeerStream, request: Request) -> Result<T, AssembleError> {
+    send(&mut stream.io, &request).await?;
+    receive(&mut stream.io).await
+}
+
+async fn fetch_problems<F>(node: &NodeName, dial: impl Fn() -> F) -> Option<Vec<Finding>>
+where
+    F: Future<Output = std::io::Result<PeerStream>>,
+{
+    let finding = |code: Code, what: String| Finding::new(code, what).on_node(node.as_str());
+    let stream = dial().await.ok()?;
+    if let Ok(coded) = exchange::<Vec<(String, String)>>(stream, Request::CodedProblems).await {
+        let findings = coded
+            .into_iter()
+            .map(|(code, what)| finding(Code::of_problem(&code), what));
+        return Some(findings.collect());
+    }
+    // An earlier release closes the connection on a request that it does not know.
+    let stream = dial().await.ok()?;
+    let texts: Vec<String> = exchange(stream, Request::Problems).await.ok()?;
+    Some(texts.into_iter().map(|what| finding(Code::Other, what)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The only request for problems that 0.5.0 can decode.
+    #[derive(Deserialize)]
+    enum ReleasedRequest {
+        Problems,
+    }
+
+    fn released_peer(name: NodeName, problems: Vec<String>) -> PeerStream {
+        let (client, mut server) = tokio::io::duplex(1024);
+        tokio::spawn(async move {
+            if receive::<ReleasedRequest>(&mut server).await.is_ok() {
+                send(&mut server, &problems).await.unwrap();
+            }
+        });
+        PeerStream {
+            name,
+            io: Box::new(client),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_peer_without_codes_adds_only_its_own_problems() {
+        let node: NodeName = "old".parse().unwrap();
+        let hung = Finding::new(Code::Other, "its disk hangs").on_node("old");
+        for expected in [Vec::new(), vec![hung]] {
+            let texts: Vec<_> = expected.iter().map(|finding| finding.what.clone()).collect();
+            let dial = || std::future::ready(Ok(released_peer(node.clone(), texts.clone())));
+            assert_eq!(fetch_problems(&node, dial).await, Some(expected));
+        }
     }
 }
