@@ -13,6 +13,7 @@ pub mod admin_socket;
 pub mod attachment;
 pub mod backup;
 pub mod ballast;
+pub mod certificate_watch;
 pub mod enrollment;
 pub mod joining;
 pub mod peer_client;

@@ -133,7 +133,7 @@ impl Renewal {
                 ..self.cluster.tls.clone()
             })?;
             std::fs::rename(trial, file)?;
-            return Ok(tls.reload()?);
+            return Ok(tls.refresh()?);
         }
         Err(failure.into())
     }

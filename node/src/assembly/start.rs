@@ -10,6 +10,7 @@ use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::keep_attaching::KeepAttaching;
 use node_cluster::attachment::standalone_disk::agree_on_settings;
 use node_cluster::backup::Backup;
+use node_cluster::certificate_watch::WatchCertificate;
 use node_cluster::joining::restrict_derived_token;
 use node_cluster::replacement::{Follower, Held, marks};
 use node_cluster::settings::adopted::{Adopted, KeepAdopted};
@@ -273,6 +274,10 @@ impl Startup<'_> {
         let mut tasks = context.start_upkeep(&config, shipper.clone(), self.schedule);
         if context.local.cluster.is_some() {
             tasks.spawn(follower.task(Arc::clone(&config), Arc::clone(&data.keys)));
+        }
+        if let Some(tls) = attach.access.tls.clone() {
+            let status = Arc::clone(&context.local_status);
+            tasks.spawn(WatchCertificate::new(tls, context.local, status));
         }
         let administrator = self.administrator;
         if context.local.settings().iam_api {

@@ -6,8 +6,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::support::{Manager, file, free_address, served};
+use cluster_tests_kit::wait::until_true;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion};
 use tempfile::TempDir;
@@ -85,9 +87,10 @@ fn a_renewed_certificate_is_served_after_a_reload_and_no_connection_is_dropped()
     let mut old = Client::connect(address, &first, &rustls::version::TLS13).unwrap();
 
     // Half of a renewal: the pair does not fit, so what there was stays.
-    let second = issue(folder.path());
-    let key = fs::read(folder.path().join("key.pem")).unwrap();
-    fs::write(folder.path().join("key.pem"), "not yet").unwrap();
+    let staged = TempDir::new().unwrap();
+    let second = issue(staged.path());
+    let key = fs::read(staged.path().join("key.pem")).unwrap();
+    fs::copy(staged.path().join("cert.pem"), folder.path().join("cert.pem")).unwrap();
     running.signal("HUP");
     manager.until("READY=1");
     Client::connect(address, &first, &rustls::version::TLS13).unwrap();
@@ -103,6 +106,22 @@ fn a_renewed_certificate_is_served_after_a_reload_and_no_connection_is_dropped()
     let (code, _, log) = running.end();
     assert_eq!(code, Some(0), "{log}");
     assert!(log.contains("keeping the current certificate"), "{log}");
+}
+
+#[tokio::test]
+async fn a_renewed_certificate_is_served_without_a_reload() {
+    let folder = TempDir::new().unwrap();
+    let address = free_address();
+    issue(folder.path());
+    let path = with_tls(&folder, address, "1.2");
+    let manager = Manager::in_folder(&folder);
+    let mut running = manager.serve(&folder, &path, &[]);
+    manager.until("READY=1");
+    let renewed = issue(folder.path());
+    let is_served = || Client::connect(address, &renewed, &rustls::version::TLS13).is_ok();
+    until_true("the renewed certificate", Duration::from_secs(20), is_served).await;
+    running.signal("TERM");
+    assert_eq!(running.end().0, Some(0));
 }
 
 #[test]

@@ -181,6 +181,15 @@ catalogue! {
         => "Check the permissions and space of its directory.";
 
     // Certificates, keys and access.
+    CertificateRejected = "certificate-rejected", Problem, after 60,
+        "A changed certificate file cannot be used, so the node keeps the old certificate."
+        => "Install a valid pair before the next restart. After a change of the CA file, reload the node.";
+    CertificateLacksAddress = "certificate-lacks-address", Problem, after 0,
+        "S3 serves a node certificate from `init` or `join` that lacks the node's address."
+        => "Issue one for the address with `holdfast pki issue`, or rejoin the machine.";
+    CertificateForOtherHosts = "certificate-for-other-hosts", Note, after 0,
+        "S3 serves a node certificate of your own that lacks the node's address."
+        => "If clients connect to that address, issue a certificate that includes it.";
     PeerCertificateExpiring = "peer-certificate-expiring", Problem, after 0,
         "A node or CA certificate expires within 14 days."
         => "Renew it.";

@@ -23,7 +23,7 @@ section! {
         /// `secret_file` and backends that all nodes can access. After the cluster is created, its Raft log
         /// determines membership.
         peers: List<PeerKeys> = key(Form::Sections(PeerKeys::KEYS)).local();
-        /// Certificates created by `holdfast pki`; required in this section. The files are re-read on reload.
+        /// Certificates created by `holdfast pki`; required in this section. Only a changed CA file needs a reload.
         tls: PeerTlsKeys = key(Form::Section(PeerTlsKeys::KEYS)).local().required();
         /// File with the cluster secret, the same on every node: 32 bytes, raw or base64, as created by `holdfast
         /// pki init`. Rejected if other users can read it. Required in a multi-node cluster; a single node keeps

@@ -61,7 +61,7 @@ section! {
         iam_api: bool = key(Form::Flag).default("false").local();
         /// Return 200 instead of an error for an unsigned `GET /`, for health checks that cannot use another path.
         pub root: RootAnswer = key(Form::Flag).named("root_health").default("false").local();
-        /// TLS for the S3 listener. The certificate and key are re-read on reload.
+        /// TLS for the S3 listener. A changed certificate and key need no reload.
         tls: TlsKeys = key(Form::Section(TlsKeys::KEYS)).local();
         /// Maximum S3 requests in flight; 0 means no limit. Excess requests get 503 SlowDown.
         max_concurrent_requests: Option<u64> = key(ANY_COUNT).local();

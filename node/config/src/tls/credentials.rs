@@ -5,17 +5,18 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use raft_types::NodeName;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::client::{Resumption, WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::version::TLS13;
 use rustls::{CertificateError, CipherSuite, ClientConfig, Error, RootCertStore, ServerConfig};
 
 use super::PEER_HOST;
 use super::expiry::Expiry;
+use super::files::changed_chain;
 use super::identity::{Identity, parse};
 use super::shut_out::{Fence, digest, is_replaced};
 use super::verifier::RoleVerifier;
@@ -31,9 +32,12 @@ pub struct Credentials {
     host: ServerName<'static>,
     expiry: Expiry,
     fence: Arc<Fence>,
+    trust: Trust,
+    chain: Vec<CertificateDer<'static>>,
 }
 
 /// What peers verify each other by.
+#[derive(Clone, Debug)]
 pub struct Trust {
     clients: Arc<dyn ClientCertVerifier>,
     /// Verifies the certificates of admins.
@@ -93,6 +97,18 @@ impl Credentials {
         self.host.clone()
     }
 
+    /// Whether the certificate is valid for this DNS name or IP address.
+    #[doc(hidden)]
+    pub fn covers(&self, host: &str) -> bool {
+        let Ok(name) = ServerName::try_from(host.trim_matches(['[', ']'])) else {
+            return false;
+        };
+        self.chain
+            .first()
+            .and_then(|own| ParsedCertificate::try_from(own).ok())
+            .is_some_and(|own| verify_server_name(&own, &name).is_ok())
+    }
+
     /// Reads the files and judges them as of `now`.
     ///
     /// # Errors
@@ -101,8 +117,19 @@ impl Credentials {
         // First, because a fence is lifted only after the CA file has changed.
         let fence = Arc::new(Fence::read(&files.ca_file)?);
         let trust = Trust::read(&files.ca_file)?;
-        let own = |why: String| TlsError::new(TlsFile::Certificate, &files.cert_file, why);
         let chain = read_chain(TlsFile::Certificate, &files.cert_file)?;
+        Self::with_chain(files, chain, trust, fence, now)
+    }
+
+    /// Reads the key, and checks `chain` against it, the node's name and `trust`.
+    fn with_chain(
+        files: &PeerFiles,
+        chain: Vec<CertificateDer<'static>>,
+        trust: Trust,
+        fence: Arc<Fence>,
+        now: UnixTime,
+    ) -> Result<Self, TlsError> {
+        let own = |why: String| TlsError::new(TlsFile::Certificate, &files.cert_file, why);
         let key = read_key(&files.key_file)?;
         fits(&chain, &key, &files.key_file)?;
         let until = bears(&chain, &files.name).map_err(own)?;
@@ -128,10 +155,12 @@ impl Credentials {
         Ok(Self {
             server: Arc::new(of_peers),
             server_of_admins: Arc::new(of_admins),
-            client: Arc::new(client(trust, chain, key).map_err(wrong)?),
+            client: Arc::new(client(trust.clone(), chain.clone(), key).map_err(wrong)?),
             host: peer_server().map_err(wrong)?,
             expiry,
             fence,
+            trust,
+            chain,
         })
     }
 }
@@ -305,6 +334,30 @@ impl PeerTls {
         let earlier = self.current().fence();
         self.0.reload()?;
         earlier.next.get_or_init(|| self.current().fence());
+        self.expiry().tell();
+        Ok(())
+    }
+
+    /// Switches to the certificate in the file if it has changed, and keeps the trusted CAs. Blocks on the disk.
+    ///
+    /// # Errors
+    /// Why the new pair cannot be used; the old one stays in use.
+    #[doc(hidden)]
+    pub fn refresh(&self) -> Result<(), TlsError> {
+        let _one_at_a_time = self.1.lock().unwrap_or_else(PoisonError::into_inner);
+        let current = self.current();
+        // A shut-out has pinned the key in use, and reloads the files itself.
+        if current.fence.is_up() {
+            return Ok(());
+        }
+        let files = self.0.files();
+        let Some(chain) = changed_chain(&files.cert_file, &current.chain)? else {
+            return Ok(());
+        };
+        let now = UnixTime::since_unix_epoch(raft_time::since_epoch());
+        let renewed = Credentials::with_chain(files, chain, current.trust.clone(), current.fence(), now)?;
+        self.0.replace(renewed);
+        tracing::info!(file = %files.cert_file.display(), "loaded a changed node certificate");
         self.expiry().tell();
         Ok(())
     }

@@ -55,7 +55,7 @@ impl Expiry {
     pub fn tell(self) {
         self.show();
         for ending in self.ending(UnixTime::since_unix_epoch(raft_time::since_epoch())) {
-            tracing::warn!("{ending}: renew it, and reload the node with SIGHUP");
+            tracing::warn!("{ending}: renew it; a new CA also needs a reload with SIGHUP");
         }
     }
 

@@ -79,6 +79,19 @@ pub fn read_chain(file: TlsFile, path: &Path) -> Result<Vec<CertificateDer<'stat
     Ok(chain)
 }
 
+/// The chain at `path`, if it differs from `in_use`. Compares contents, because a renewal may swap a symbolic link or keep
+/// the modification time. A missing file is no renewal, and a pipe would block.
+pub(super) fn changed_chain(
+    path: &Path,
+    in_use: &[CertificateDer<'static>],
+) -> Result<Option<Vec<CertificateDer<'static>>>, TlsError> {
+    if !path.is_file() {
+        return Ok(None);
+    }
+    let chain = read_chain(TlsFile::Certificate, path)?;
+    Ok((chain.as_slice() != in_use).then_some(chain))
+}
+
 /// Reads a private key.
 ///
 /// # Errors

@@ -5,12 +5,15 @@ use std::sync::Arc;
 
 use node_common::names;
 use rustls::crypto::CryptoProvider;
+use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::version::{TLS12, TLS13};
 use rustls::{RootCertStore, ServerConfig};
 
 use super::credentials::end_of;
+use super::files::changed_chain;
+use super::identity::parse;
 use super::shut_out::served_certificate;
 use crate::tls::{FromFiles, Reloadable, TlsError, TlsFile, read_chain, read_key};
 use crate::{HttpProtocols, TlsConfig, TlsVersion};
@@ -33,12 +36,57 @@ impl FromFiles for ServerConfig {
     }
 }
 
+impl Reloadable<ServerConfig> {
+    /// Switches to the certificate in the file if it differs from `in_use`, and keeps the trusted client CAs. After a
+    /// switch, updates `in_use` and returns the new expiry. Blocks on the disk, and must not overlap a reload.
+    ///
+    /// # Errors
+    /// Why the new pair cannot be used; the old one stays in use.
+    #[doc(hidden)]
+    pub fn refresh(&self, in_use: &mut Vec<CertificateDer<'static>>) -> Result<Option<u64>, TlsError> {
+        let path = served_certificate(&self.files().cert_file);
+        let Some(chain) = changed_chain(&path, in_use)? else {
+            return Ok(None);
+        };
+        let until = valid_until(&chain).map_err(|why| TlsError::new(TlsFile::Certificate, &path, why))?;
+        let mut pair = self.files().clone();
+        pair.client_ca_file = None;
+        let mut renewed = ServerConfig::clone(&self.current());
+        renewed.cert_resolver = with_chain(&pair, chain.clone())?.cert_resolver;
+        self.replace(renewed);
+        *in_use = chain;
+        metrics::gauge!(names::TLS_CERTIFICATE_EXPIRY).set(until as f64);
+        tracing::info!(file = %path.display(), "loaded a changed S3 certificate");
+        Ok(Some(until))
+    }
+}
+
+/// When the first certificate expires. Fails unless it is valid now.
+fn valid_until(chain: &[CertificateDer<'_>]) -> Result<u64, String> {
+    let first = chain.first().ok_or("it is empty")?;
+    let parsed = parse(first).map_err(|error| error.to_string())?;
+    let from = u64::try_from(parsed.validity().not_before.timestamp()).unwrap_or_default();
+    let until = end_of(first)?;
+    let now = raft_time::since_epoch().as_secs();
+    if now < from {
+        return Err("it is not valid yet; check this machine's clock".to_owned());
+    }
+    if now > until {
+        return Err("it has expired".to_owned());
+    }
+    Ok(until)
+}
+
 /// Reads the files and checks that they belong together.
 ///
 /// # Errors
 /// Which file cannot be used, and why.
 pub fn server_config(config: &TlsConfig) -> Result<ServerConfig, TlsError> {
     let chain = read_chain(TlsFile::Certificate, &served_certificate(&config.cert_file))?;
+    with_chain(config, chain)
+}
+
+fn with_chain(config: &TlsConfig, chain: Vec<CertificateDer<'static>>) -> Result<ServerConfig, TlsError> {
     let key = read_key(&config.key_file)?;
     let versions: &[_] = match config.min_version {
         TlsVersion::V1_2 => &[&TLS13, &TLS12],
@@ -187,6 +235,36 @@ mod tests {
         assert!(text.contains("does not match"), "{text}");
         std::fs::set_permissions(&one.config.key_file, std::fs::Permissions::from_mode(0o644)).unwrap();
         assert!(wrong(&one.config).1.contains("0644"));
+    }
+
+    #[test]
+    fn a_refresh_takes_only_a_valid_pair_and_no_client_ca() {
+        let mut files = files();
+        let authorities = files.config.cert_file.with_file_name("clients.pem");
+        std::fs::copy(&files.config.cert_file, &authorities).unwrap();
+        files.config.client_ca_file = Some(authorities.clone());
+        let tls = ReloadableTls::load(files.config.clone()).unwrap();
+        let first = tls.current();
+        let mut in_use = read_chain(TlsFile::Certificate, &files.config.cert_file).unwrap();
+        for (from, until, why) in [
+            (2000, 2001, "has expired"),
+            (3000, 3001, "not valid yet"),
+            (2000, 3001, "does not match"),
+        ] {
+            let mut params = rcgen::CertificateParams::default();
+            params.not_before = rcgen::date_time_ymd(from, 1, 1);
+            params.not_after = rcgen::date_time_ymd(until, 1, 1);
+            let key = rcgen::KeyPair::generate().unwrap();
+            std::fs::write(&files.config.cert_file, params.self_signed(&key).unwrap().pem()).unwrap();
+            let error = tls.refresh(&mut in_use).unwrap_err().to_string();
+            assert!(error.contains(why), "{error}");
+            assert!(Arc::ptr_eq(&first, &tls.current()));
+        }
+        std::fs::write(authorities, "only a reload reads this").unwrap();
+        issue(&files.config);
+        assert!(tls.refresh(&mut in_use).unwrap().is_some());
+        assert!(!Arc::ptr_eq(&first.cert_resolver, &tls.current().cert_resolver));
+        assert_eq!(tls.refresh(&mut in_use).unwrap(), None);
     }
 
     #[test]

@@ -40,12 +40,20 @@ impl<T: FromFiles> Reloadable<T> {
         self.current.load_full()
     }
 
+    pub(super) fn files(&self) -> &T::Files {
+        &self.files
+    }
+
+    pub(super) fn replace(&self, next: T) {
+        self.current.store(Arc::new(next));
+    }
+
     /// Reads the files again. Blocks on the disk.
     ///
     /// # Errors
     /// Which file cannot be used; what was in use stays in use.
     pub fn reload(&self) -> Result<(), TlsError> {
-        self.current.store(Arc::new(T::read(&self.files)?));
+        self.replace(T::read(&self.files)?);
         Ok(())
     }
 }

@@ -5,22 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use node_config::TlsConfig;
-use node_config::tls::TlsError;
 use node_config::tls::expiry::{Ending, end_of_file};
 use node_config::tls::shut_out::served_certificate;
+use node_config::tls::{TlsError, TlsFile, read_chain};
 use parking_lot::Mutex;
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{CertificateDer, UnixTime};
 
 use crate::http::tls::ReloadableTls;
-
-/// Seconds before its expiry from which the file is reread. Longer than the warning period.
-const DUE_WITHIN: u64 = 30 * 86_400;
 
 pub(super) struct ListenerCertificate {
     pub(super) tls: Arc<ReloadableTls>,
     file: PathBuf,
-    /// `file`, or its predecessor during a change of the CA.
-    served: Mutex<PathBuf>,
+    /// The chain in use. It is read before `tls` reads the file, so a refresh notices a change in between. Its lock keeps
+    /// a refresh from undoing a reload.
+    chain: Mutex<Vec<CertificateDer<'static>>>,
     /// When the certificate in use expires, in seconds since 1970.
     until: AtomicU64,
 }
@@ -30,7 +28,7 @@ impl ListenerCertificate {
         let served = served_certificate(&config.cert_file);
         Ok(Self {
             until: end_of_file(&served).unwrap_or(u64::MAX).into(),
-            served: Mutex::new(served),
+            chain: Mutex::new(read_chain(TlsFile::Certificate, &served)?),
             file: config.cert_file.clone(),
             tls: Arc::new(ReloadableTls::load(config)?),
         })
@@ -38,20 +36,23 @@ impl ListenerCertificate {
 
     /// Blocks on the disk.
     pub(super) fn reload(&self) -> Result<(), TlsError> {
+        let mut in_use = self.chain.lock();
         let served = served_certificate(&self.file);
+        let chain = read_chain(TlsFile::Certificate, &served)?;
         let until = end_of_file(&served).unwrap_or(u64::MAX);
         self.tls.reload()?;
-        *self.served.lock() = served;
+        *in_use = chain;
         self.until.store(until, Ordering::Relaxed);
         Ok(())
     }
 
-    pub(super) fn has_moved(&self) -> bool {
-        served_certificate(&self.file) != *self.served.lock()
-    }
-
-    pub(super) fn is_due(&self) -> bool {
-        self.until.load(Ordering::Relaxed) < raft_time::since_epoch().as_secs() + DUE_WITHIN
+    /// Switches to a changed certificate. Blocks on the disk.
+    pub(super) fn refresh(&self) -> Result<(), TlsError> {
+        let mut in_use = self.chain.lock();
+        if let Some(until) = self.tls.refresh(&mut in_use)? {
+            self.until.store(until, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     pub(super) fn problem(&self) -> Option<String> {

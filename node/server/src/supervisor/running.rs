@@ -23,7 +23,7 @@ const PREPARE_LIMIT: Duration = Duration::from_secs(10);
 pub(super) const STOP_LIMIT: Duration = Duration::from_secs(30);
 
 /// Time between checks of the S3 listener's certificate.
-const CERTIFICATE_CHECK: Duration = Duration::from_secs(60);
+const CERTIFICATE_CHECK: Duration = Duration::from_secs(1);
 
 /// A node that serves.
 pub(super) struct Running<'a> {
@@ -43,10 +43,11 @@ impl Running<'_> {
     pub(super) async fn until_stopped(&self, signals: &mut Signals) -> Result<(), Failure> {
         // One future for the whole time, so that a failure during a reload is not missed.
         let mut failed = self.lifecycle.failed();
+        let mut rejection = None;
         loop {
             self.report_certificate();
             tokio::select! {
-                () = self.renew_certificate() => {}
+                () = self.refresh_certificate(&mut rejection) => {}
                 failure = &mut failed => return Err(logged(failure)),
                 signal = signals.next() => match signal {
                     Signal::Stop => return Ok(()),
@@ -60,20 +61,23 @@ impl Running<'_> {
         }
     }
 
-    /// Picks up a renewed certificate without a reload, once the one in use is about to expire or its CA is retired.
-    async fn renew_certificate(&self) {
-        let Some(tls) = &self.tls else {
+    /// Picks up a changed certificate without a reload. `reported` is the last check's problem, which is logged only once.
+    async fn refresh_certificate(&self, reported: &mut Option<String>) {
+        let Some(tls) = self.tls.clone() else {
             return std::future::pending().await;
         };
-        for _ in 0..CERTIFICATE_CHECK.as_secs() {
-            sleep(Duration::from_secs(1)).await;
-            if tls.has_moved() {
-                break;
+        sleep(CERTIFICATE_CHECK).await;
+        let refresh = raft_time::spawn_blocking(move || tls.refresh().map_err(|error| error.to_string()));
+        let failure = refresh.await.unwrap_or_else(|error| Err(error.to_string())).err();
+        let problem = failure
+            .map(|why| format!("the S3 listener keeps its old certificate: {why}; install a valid pair"));
+        if problem != *reported {
+            if let Some(problem) = &problem {
+                tracing::warn!("{problem}");
             }
-        }
-        if tls.is_due() || tls.has_moved() {
-            // A failure is logged, and the expiry is reported.
-            let _ = self.reload_certificate().await;
+            reported.clone_from(&problem);
+            self.lifecycle
+                .report_problem(Code::CertificateRejected.name(), problem);
         }
     }
 

@@ -4,6 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_tests_kit::wait::until_true;
+use node_common::findings::Code;
 use node_config::{Config, Loader};
 use node_server::lifecycle::{Assemble, Lifecycle, Readiness};
 use node_server::pki::{Existing, Folder, Order, Subject};
@@ -227,6 +229,52 @@ async fn a_reload_reads_the_certificates_of_a_node_with_peers_anew() {
     std::fs::write(&certificate, good).unwrap();
     node.reload_certificates().unwrap();
     node.stop().await;
+}
+
+#[tokio::test]
+async fn a_certificate_without_the_address_is_reported_until_it_is_replaced() {
+    for (file, code) in [
+        ("node.crt", Code::CertificateLacksAddress),
+        ("by-hand.crt", Code::CertificateForOtherHosts),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        let section =
+            cluster(folder.path(), "{name: node-1, addr: 'localhost:9101'}").replace("node-1.crt", file);
+        let certificate = folder.path().join(file);
+        std::fs::rename(folder.path().join("node-1.crt"), &certificate).unwrap();
+        let more = format!(
+            "{section}server: {{tls: {{cert_file: {}, key_file: {}}}}}\n",
+            certificate.display(),
+            folder.path().join("node-1.key").display()
+        );
+        let mut config = with(folder.path(), ANN, &more);
+        config.node.cluster.as_mut().unwrap().ca_key_file = Some(folder.path().join("ca.key"));
+        let assembly = NodeAssembly {
+            observer: RequestLog::new(),
+        };
+        let (_, node) = assembly.start(config).await.unwrap();
+        let is_reported = || {
+            let findings = node.local_status.describe(0, 0).findings();
+            findings.iter().any(|found| found.code == code)
+        };
+        until_true("the finding", Duration::from_secs(20), is_reported).await;
+
+        let order = Order {
+            subject: Subject::Peer {
+                name: NodeName::new("node-1").unwrap(),
+                hosts: vec!["localhost".to_owned()],
+                addresses: Vec::new(),
+            },
+            days: 1,
+            out: folder.path().to_owned(),
+            existing: Existing::Replace,
+        };
+        let now = time::OffsetDateTime::now_utc();
+        let issued = Folder::at(folder.path()).issue(&order, now).unwrap();
+        std::fs::rename(issued.certificate, certificate).unwrap();
+        until_true("the new certificate", Duration::from_secs(20), || !is_reported()).await;
+        node.stop().await;
+    }
 }
 
 #[test]

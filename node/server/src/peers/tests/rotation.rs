@@ -25,6 +25,34 @@ async fn a_reload_changes_what_new_streams_get_and_keeps_the_old_ones() {
 }
 
 #[tokio::test]
+async fn a_refresh_takes_a_whole_pair_but_no_new_ca() {
+    let ca = Ca::new();
+    let other = Ca::new();
+    let one = Node::new("node-1", &ca.peer("node-1"), &[&ca]);
+    let listening = Listening::start(&one, PATIENT);
+    let first = listening.tls.current();
+    one.trust(&[&ca, &other]);
+    listening.tls.refresh().unwrap();
+    one.show(&other.peer("node-1"));
+    assert!(listening.tls.refresh().is_err(), "its CA is not trusted yet");
+    let renewed = ca.peer("node-1");
+    std::fs::write(&one.files.cert_file, &renewed.certificate).unwrap();
+    assert!(listening.tls.refresh().is_err(), "its key is missing");
+    assert!(Arc::ptr_eq(&first, &listening.tls.current()));
+
+    one.show(&renewed);
+    listening.tls.refresh().unwrap();
+    let member = Arc::new(client(Some(&ca.peer("node-2")), &[&ca]));
+    let stream = shake(listening.address(), &member).await.unwrap();
+    assert_eq!(stream.get_ref().1.peer_certificates().unwrap()[0], der(&renewed));
+    let stranger = client(Some(&other.peer("node-2")), &[&ca]);
+    let refused = refusal(listening.address(), stranger).await;
+    assert!(refused.contains("alert"), "{refused}");
+    // Connections from before the refresh must still meet a later fence.
+    assert!(Arc::ptr_eq(&first.fence(), &listening.tls.current().fence()));
+}
+
+#[tokio::test]
 async fn a_broken_file_leaves_what_there_was_in_use() {
     let (ca, other) = (Ca::new(), Ca::new());
     let own = ca.peer("node-1");
