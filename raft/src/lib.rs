@@ -41,6 +41,8 @@
 )]
 
 pub mod failpoint;
+#[doc(hidden)]
+pub mod memory;
 
 mod clock;
 mod compaction;

@@ -9,7 +9,7 @@ use node_cluster::attachment::stores::ConfiguredStores;
 use node_cluster::settings::agreement::Agreement;
 use node_cluster::settings::validator::InvalidSettings;
 use node_common::findings::Code;
-use node_config::{CacheConfig, ClusterSettings, EncryptionMode, NodeConfig};
+use node_config::{ClusterSettings, EncryptionMode, NodeConfig};
 use node_crypto::EncryptionDisabled;
 use node_crypto::frame::ChunkSize;
 use node_identity::grants::Grants;
@@ -24,6 +24,7 @@ use raft_machine::queries;
 use raft_types::Incarnation;
 
 use super::context::Context;
+use super::sizes::Sizes;
 
 /// The components that read and write objects.
 pub(super) struct DataPath {
@@ -89,13 +90,14 @@ impl Context<'_> {
             incarnations(&self.metadata)?,
             Arc::clone(&self.backends),
         );
-        let reader = reader.with_cache(read_cache(&self.local.cache, reserve, &self.local_status).await?);
+        let reader = reader.with_cache(read_cache(self.local, reserve, &self.local_status).await?);
         let reader = Arc::new(reader.with_hedging(self.local.server.hedged_reads));
         let chunk = ChunkSize::from_bytes(u64::from(self.settings.encryption.chunk_size))
             .ok_or("encryption.chunk_size is not a power of two from 2^12 to 2^20")?;
         let access = Arc::new(self.access());
         let bodies = BodyResources::new(&BodyConfig {
             idle_timeout: self.local.server.read_timeout,
+            chunk_memory: Sizes::of(self.local).signed_chunks,
             ..BodyConfig::default()
         })?;
         let stores = Arc::new(ConfiguredStores::new(
@@ -181,11 +183,12 @@ fn incarnations(metadata: &Metadata) -> Result<Vec<Incarnation>, AssembleError> 
 }
 
 async fn read_cache(
-    config: &CacheConfig,
+    local: &NodeConfig,
     reserve: &Reserve,
     status: &LocalNodeStatus,
 ) -> Result<Option<ReadCache>, String> {
-    let in_memory = || ReadCache::new(config.max_size, config.max_object_size);
+    let config = &local.cache;
+    let in_memory = || ReadCache::new(Sizes::of(local).read_cache, config.max_object_size);
     let Some(dir) = config.dir.as_ref().filter(|_| config.enabled) else {
         return Ok(config.enabled.then(in_memory));
     };

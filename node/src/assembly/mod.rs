@@ -4,7 +4,6 @@
 //! fails, startup ends with an error that names the step, and everything already started is stopped.
 
 mod backends;
-mod body_memory;
 mod components;
 mod context;
 mod data_path;
@@ -19,6 +18,7 @@ mod register;
 mod rollback_check;
 mod running;
 mod services;
+mod sizes;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -27,4 +27,5 @@ pub use node_recovery::incarnation::other_members::{LifeSign, Other, Others};
 pub use node_recovery::incarnation::{NewLifeError, Recovery, Restore};
 pub(crate) use pass_through::PassThroughAssembly;
 pub use running::RunningNode;
+pub(crate) use sizes::Sizes;
 pub use start::NodeAssembly;

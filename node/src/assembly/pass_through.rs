@@ -27,6 +27,7 @@ use parking_lot::RwLock;
 use raft_machine::queries;
 
 use super::NodeAssembly;
+use super::sizes::Sizes;
 
 /// The user name of clients that sign with the provider's key.
 const MASTER: &str = "(master credentials)";
@@ -64,14 +65,16 @@ impl Assemble for PassThroughAssembly {
             Account::open(endpoint, region, key.into(), timeout).await?,
             timeout,
         ));
-        let provider = encrypting(Arc::<Upstream>::clone(&upstream), &settings, server.body_memory)?;
+        let is_stateless = config.cluster.backends.is_empty() && !config.cluster.file.is_managed();
+        let sizes = Sizes::of(&config.node);
+        let memory = if is_stateless {
+            sizes.stateless_s3proxy_objects
+        } else {
+            sizes.s3proxy_objects
+        };
+        let provider = encrypting(Arc::<Upstream>::clone(&upstream), &settings, memory)?;
 
-        let (managed, lifecycle, policy): (_, Arc<dyn Lifecycle>, Policy) = if config
-            .cluster
-            .backends
-            .is_empty()
-            && !config.cluster.file.is_managed()
-        {
+        let (managed, lifecycle, policy): (_, Arc<dyn Lifecycle>, Policy) = if is_stateless {
             let stateless = Arc::new(Stateless {
                 upstream,
                 grants: RwLock::new(Arc::new(Grants::of(&config.cluster))),
@@ -119,6 +122,7 @@ impl Assemble for PassThroughAssembly {
         proxy.options.header_v2 = config.node.settings().header_v2;
         let bodies = BodyResources::new(&BodyConfig {
             idle_timeout: server.read_timeout,
+            chunk_memory: sizes.signed_chunks,
             ..BodyConfig::default()
         })?;
         let proxy = Arc::new(ProxyService::new(

@@ -25,6 +25,7 @@ use raft_types::records::Identity;
 use tokio::sync::watch;
 
 use super::fatal_startup;
+use super::sizes::Sizes;
 
 /// Timeout for replaying the log at startup. A slow disk may need minutes.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(300);
@@ -56,7 +57,7 @@ pub(super) async fn open_store(
     if let Some(interval) = local.settings().digest_interval {
         store.set_digest_interval(interval);
     }
-    let size = local.settings().block_cache_size;
+    let size = Sizes::of(local).block_cache;
     store.set_block_cache_size(size);
     // RocksDB's own LOG has only the size at which the database was opened.
     tracing::info!(bytes = size, "applied metadata.block_cache_size");

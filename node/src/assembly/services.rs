@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use super::context::Context;
 use super::data_path::DataPath;
 use super::gauges::{GaugeParts, Gauges};
+use super::sizes::Sizes;
 
 impl Context<'_> {
     pub(super) fn s3_service(
@@ -47,6 +48,7 @@ impl Context<'_> {
             },
             limits: Limits {
                 max_put: self.settings.max_object_size,
+                document_memory: Sizes::of(self.local).documents,
                 ..Limits::default()
             },
         };

@@ -34,6 +34,7 @@ use super::raft_node::{enter_cluster, fatal, open_store, unless_failed};
 use super::register::register;
 use super::rollback_check::{RollbackCheck, wait_while_halted};
 use super::running::RunningNode;
+use super::sizes::Sizes;
 use crate::peering::Peers;
 
 /// Assembles a node from its configuration.
@@ -196,7 +197,7 @@ impl Startup<'_> {
             Agreed::Own => self.own,
             Agreed::Others(others) => others,
         };
-        let memory = BodyMemory::new(super::body_memory::size(self.local));
+        let memory = BodyMemory::new(Sizes::of(self.local).bodies);
         let context = Context {
             local: self.local,
             own: self.own,

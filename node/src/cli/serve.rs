@@ -14,7 +14,7 @@ use node_server::telemetry::{LogError, Logs, Metrics, MetricsError, RequestLog, 
 use super::demo::nodes::live_no_longer_than;
 use super::demo::{Demo, Place};
 use super::{print_line, variables};
-use crate::assembly::{NodeAssembly, PassThroughAssembly};
+use crate::assembly::{NodeAssembly, PassThroughAssembly, Sizes};
 
 /// How long process exit waits for blocked threads.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -116,10 +116,15 @@ pub(super) fn stopped(data: &Path) -> String {
     format!("\nHoldfast has stopped. Its data is kept in {}.", data.display())
 }
 
-fn start(loaded: Loaded, reload: Reload, ready: impl FnOnce(SocketAddr) + Send) -> Result<(), StartError> {
+fn start(
+    mut loaded: Loaded,
+    reload: Reload,
+    ready: impl FnOnce(SocketAddr) + Send,
+) -> Result<(), StartError> {
     // Dropped last, since dropping it writes the lines that still wait.
     let logs = Logs::with_traces(&loaded.config.node)?;
     report_panics();
+    loaded.config.node.server.max_connections = Sizes::of(&loaded.config.node).connections;
     raise_descriptor_limit(loaded.config.node.server.max_connections);
     let metrics = Metrics::install()?;
     for warning in &loaded.warnings {

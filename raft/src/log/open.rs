@@ -286,7 +286,7 @@ fn load(db: &DB, group: GroupId) -> Result<Contents, Damage> {
         vote: read_row::<StoredVote>(db, group, MetaRow::Vote)?.map(Vote::from),
         committed: committed.map(LogId::from),
         committed_is_ahead: false,
-        cache: TailCache::new(CAPACITY_BYTES),
+        cache: TailCache::new(crate::memory::scaled(4 << 20, CAPACITY_BYTES)),
         sizes,
     })
 }

@@ -11,6 +11,11 @@ use super::keys::{LOG_FAMILY, META_FAMILY};
 /// [`super::store::Inner::write`]. Bounds the replay at the next start, too.
 pub(super) const WAL_BYTES: u64 = 16 << 20;
 
+/// [`WAL_BYTES`], or less under a small memory limit.
+pub(super) fn wal_bytes() -> u64 {
+    crate::memory::scaled(4 << 20, WAL_BYTES as usize) as u64
+}
+
 /// Where RocksDB would begin another memtable by itself. Far above [`WAL_BYTES`] with the largest
 /// append on top, so that it never does.
 const MEMTABLE_BYTES: usize = 128 << 20;
@@ -73,7 +78,10 @@ pub(crate) fn synced() -> WriteOptions {
 fn log_family() -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_size(BLOCK_BYTES);
-    table.set_block_cache(&Cache::new_lru_cache(BLOCK_CACHE_BYTES));
+    table.set_block_cache(&Cache::new_lru_cache(crate::memory::scaled(
+        4 << 20,
+        BLOCK_CACHE_BYTES,
+    )));
     let mut options = Options::default();
     options.set_block_based_table_factory(&table);
     options.set_write_buffer_size(MEMTABLE_BYTES);

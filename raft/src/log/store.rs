@@ -112,7 +112,7 @@ impl Inner {
     /// in the log. To prevent that, this syncs and rotates the WAL under its lock, before a memtable can fill.
     pub(super) fn write(&self, batch: WriteBatch) -> io::Result<()> {
         let mut wal = self.wal.lock();
-        if wal.bytes > 0 && wal.bytes + batch.size_in_bytes() as u64 > options::WAL_BYTES {
+        if wal.bytes > 0 && wal.bytes + batch.size_in_bytes() as u64 > options::wal_bytes() {
             self.begin_wal(&mut wal).map_err(|error| self.refused(&error))?;
         }
         self.write_to(&mut wal, batch, &options::unsynced())

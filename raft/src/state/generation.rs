@@ -208,7 +208,7 @@ impl Generation {
     pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), rocksdb::Error> {
         let size = batch.size_in_bytes() as u64;
         let mut wal_bytes = self.wal_bytes.lock();
-        if *wal_bytes > 0 && *wal_bytes + size > options::WAL_BYTES {
+        if *wal_bytes > 0 && *wal_bytes + size > options::wal_bytes() {
             self.begin_wal(&mut wal_bytes)?;
         }
         self.db.write_opt(batch, &options::unsynced())?;

@@ -12,6 +12,11 @@ use rocksdb::{
 /// [`super::generation::Generation::write`]. Bounds the replay at the next start, too.
 pub(crate) const WAL_BYTES: u64 = 16 << 20;
 
+/// [`WAL_BYTES`], or less under a small memory limit.
+pub(crate) fn wal_bytes() -> u64 {
+    crate::memory::scaled(4 << 20, WAL_BYTES as usize) as u64
+}
+
 /// Default size of the cache for blocks, indexes and filters.
 const BLOCK_CACHE_BYTES: usize = 96 << 20;
 /// A block that is larger than its shard is never cached, and the filter of a file that 0.1.0 wrote is one block of
@@ -44,7 +49,7 @@ const DELETION_TRIGGER: usize = 512;
 /// A block cache of the default size.
 pub(crate) fn block_cache() -> Cache {
     let mut cache = LruCacheOptions::default();
-    cache.set_capacity(BLOCK_CACHE_BYTES);
+    cache.set_capacity(crate::memory::scaled(32 << 20, BLOCK_CACHE_BYTES));
     cache.set_num_shard_bits(BLOCK_CACHE_SHARD_BITS);
     Cache::new_lru_cache_opts(&cache)
 }

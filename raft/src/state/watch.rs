@@ -68,7 +68,7 @@ impl Prefixes {
             written.memory += key.len() + KEY_OVERHEAD;
             self.memory += key.len() + KEY_OVERHEAD;
         }
-        if self.memory > MEMORY_LIMIT {
+        if self.memory > crate::memory::scaled(2 << 20, MEMORY_LIMIT) {
             let largest = self.written.iter().max_by_key(|(_, written)| written.memory);
             if let Some(prefix) = largest.map(|(prefix, _)| prefix.clone()) {
                 self.remove(&prefix);

@@ -9,6 +9,7 @@ section! {
         /// Cache what clients read from the backends.
         pub enabled: bool = key(Form::Flag).default("false").local();
         /// Memory for cached data. Entries that are being fetched or sent may take half as much again.
+        /// The default shrinks with less than 512 MiB of memory.
         pub max_size: u64 = key(ANY_SIZE).default("256MiB").local();
         /// The largest object or range that is cached; at most a quarter of `max_size` applies.
         pub max_object_size: u64 = key(ANY_SIZE).default("10MiB").local();

@@ -24,6 +24,7 @@ section! {
         /// How often these limits are checked.
         pub check_interval: Duration = key(Form::Time(millis(1), hours(1))).default("1s").local();
         /// Memory for caching the metadata database's blocks, indexes and filters. Raise it above ten million objects.
+        /// The default shrinks with less than 512 MiB of memory.
         block_cache_size: usize = key(Form::Size(32 << 20, 1 << 40)).default("96MiB").local();
     }
 

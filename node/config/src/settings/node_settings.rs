@@ -16,6 +16,15 @@ pub struct NodeSettings {
     pub iam_api: bool,
     /// Whether the file sets `server.body_memory`.
     pub has_body_memory: bool,
+    /// Whether the file sets `server.max_connections`.
+    #[doc(hidden)]
+    pub has_max_connections: bool,
+    /// Whether the file sets `cache.max_size`.
+    #[doc(hidden)]
+    pub has_cache_size: bool,
+    /// Whether the file sets `metadata.block_cache_size`.
+    #[doc(hidden)]
+    pub has_block_cache_size: bool,
     /// `metadata.block_cache_size`.
     pub block_cache_size: usize,
     /// `cluster.max_round_trip`; `None` without a `cluster` section.
@@ -36,6 +45,9 @@ impl NodeSettings {
             header_v2: root.server.header_v2.value(),
             iam_api: root.server.iam_api.value(),
             has_body_memory: root.server.body_memory.is_given(),
+            has_max_connections: root.server.max_connections.is_given(),
+            has_cache_size: root.cache.max_size.is_given(),
+            has_block_cache_size: root.metadata.block_cache_size.is_given(),
             block_cache_size: root.metadata.block_cache_size.value(),
             max_round_trip: root.cluster.max_round_trip.checked().copied(),
             digest_interval: root.cluster.digest_interval.checked().copied(),

@@ -1,24 +1,51 @@
-//! Sizes the memory budget for bodies.
+//! The memory that this process may use, and the rule by which caches and buffers shrink to fit it.
 
 use std::fs;
 use std::path::Path;
+use std::sync::LazyLock;
 
-use node_config::NodeConfig;
+/// The least memory in which a node works.
+const SMALLEST_MIB: usize = 256;
+/// From this limit on, every cache and buffer has its full size.
+const FULL_MIB: usize = 512;
 
-const LARGEST_DEFAULT: u64 = 1 << 30;
-
-/// `server.body_memory`. If it is unset, its default grows to half of the memory that the process may use.
-pub(super) fn size(config: &NodeConfig) -> u64 {
-    let configured = config.server.body_memory;
-    if config.settings().has_body_memory || raft_time::host::simulator().is_some() {
-        return configured;
-    }
+static DETECTED: LazyLock<MemoryLimit> = LazyLock::new(|| {
     // The systemd unit hides /proc/meminfo.
     let info = rustix::system::sysinfo();
     let machine = u64::try_from(u128::from(info.totalram) * u128::from(info.mem_unit)).unwrap_or(u64::MAX);
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limit = cgroup_limit(Path::new("/sys/fs/cgroup"), &groups).unwrap_or(machine);
-    (machine.min(limit) / 2).clamp(configured, LARGEST_DEFAULT)
+    MemoryLimit(machine.min(limit))
+});
+
+/// A memory limit in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct MemoryLimit(pub u64);
+
+impl MemoryLimit {
+    /// The lower of the machine's memory and the cgroup's limit, read once. A simulation does not depend on either.
+    pub fn of_process() -> Self {
+        if raft_time::host::simulator().is_some() {
+            return Self((FULL_MIB as u64) << 20);
+        }
+        *DETECTED
+    }
+
+    /// `full` from 512 MiB on. Below that, `smallest` per 256 MiB, so that sizes which fit together in 256 MiB fit in
+    /// every such limit. A limit below 256 MiB shrinks nothing further, because single requests must still fit.
+    pub fn scale(self, smallest: usize, full: usize) -> usize {
+        match usize::try_from(self.0 >> 20) {
+            Ok(mebibytes) if mebibytes < FULL_MIB => {
+                full.min(smallest.div_ceil(SMALLEST_MIB) * mebibytes.max(SMALLEST_MIB))
+            }
+            _ => full,
+        }
+    }
+}
+
+/// Scales a size to the limit of this process.
+pub fn scaled(smallest: usize, full: usize) -> usize {
+    MemoryLimit::of_process().scale(smallest, full)
 }
 
 /// The lowest memory limit of these cgroups, of version 2 or 1, and their ancestors.
