@@ -27,7 +27,7 @@
 //! | transport and messages | `network` |
 //! | databases | `state_machine`, `snapshot`, `state`, `log` |
 //! | files | `torn_tail`, `directory`, `rocksdb_options` |
-//! | foundation | `consensus`, `clock`, `timing`, `telemetry`, `failpoint`, `random`, `fatal`, `error` |
+//! | foundation | `consensus`, `clock`, `timing`, `memory`, `telemetry`, `failpoint`, `random`, `fatal`, `error` |
 //!
 //! # Out of scope
 //!
