@@ -108,7 +108,7 @@ impl EntityState {
         };
         check_name(&key.name)?;
         // A node that cannot parse a policy denies everything to its holders.
-        if !self.has_level_9 && new.documents.iter().any(needs_level_9) {
+        if !self.has_level_9 && needs_level_9(new) {
             return Err(Error::Refused(Policy::NEEDS_LEVEL_9.to_owned()));
         }
         let old = self.all.insert(key.clone(), new.clone());
@@ -187,8 +187,11 @@ impl EntityState {
     }
 }
 
-fn needs_level_9(document: &NamedText) -> bool {
-    SessionPolicy::parse_identity(&document.text).is_ok_and(|parsed| parsed.as_policy().needs_level_9())
+/// Every version of a policy counts, because any of them can become the default.
+pub(crate) fn needs_level_9(entity: &EntityRecord) -> bool {
+    entity.documents.iter().any(|document| {
+        SessionPolicy::parse_identity(&document.text).is_ok_and(|parsed| parsed.as_policy().needs_level_9())
+    })
 }
 
 fn describe_text(record: NamedText) -> EntityText {

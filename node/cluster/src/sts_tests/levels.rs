@@ -1,40 +1,15 @@
-//! Level 7 refuses the policies and settings that its release cannot parse, and level 8 accepts them.
+//! A feature level refuses the policies and settings that its release cannot parse, and the next one accepts them.
 
 use node_config::Loader;
 use node_server::lifecycle::chain;
-use node_storage::testing::{Options, open_store};
-use raft_types::commands::{AcceptRebuild, BeginRebuild, CreateBucket};
-use raft_types::current::{Command, Outcome};
-use raft_types::{BucketName, FeatureLevel, PrincipalName};
+use raft_types::commands::CreateBucket;
+use raft_types::current::Command;
+use raft_types::{BucketName, PrincipalName};
 
 use super::*;
 
-/// A new cluster has the newest level, so this rebuilds an empty one.
 async fn node_at(level: u32) -> Node {
-    let first = World::new().await;
-    let begin = BeginRebuild {
-        cluster: first.identity.cluster,
-        incarnation: first.identity.incarnation,
-        domain: first.identity.domain,
-        feature_level: FeatureLevel(level),
-        backup_index: None,
-    };
-    let beginning = raft::Beginning {
-        address: String::new(),
-        above: begin.incarnation.counter,
-    };
-    let master = first.master;
-    first.shutdown().await;
-    let folder = cluster_tests_kit::data::scratch_folder();
-    let (rebuilding, before) = open_store(&folder).rebuild(None, begin, &beginning).unwrap();
-    drop(before);
-    rebuilding.commit().unwrap();
-    let world = Box::pin(World::on(Options::default(), folder, Vec::new(), master)).await;
-    let accepted = world
-        .metadata
-        .execute(Command::AcceptRebuild(AcceptRebuild {}))
-        .await;
-    assert_eq!(accepted, Ok(Outcome::Done));
+    let world = Box::pin(World::at_level(level)).await;
     let create = CreateBucket {
         name: BucketName::new("bucket").unwrap(),
         owner: PrincipalName::new(PARENT.id).unwrap(),

@@ -139,6 +139,9 @@ choice! {
         3 => Resend(Put),
         /// Returns a `RevisionRecord`, which changes whenever the receiver's [`Index`] does.
         4 => Revision,
+        /// Like `Revision`, but refused below feature level 9. A release without that level cannot decode it, and so
+        /// refuses it too.
+        5 => RequireLevel9,
     }
 }
 

@@ -8,11 +8,13 @@ use raft_machine::{Fault, queries, replication, teams};
 use raft_types::pair::PairState;
 use raft_types::pair::catalog::{CatalogRequest, Entry, MirroredRecord, Put, Verdict};
 use raft_types::pair::peer::SiteRequest;
+use raft_types::records::RevisionRecord;
 use raft_types::secrets::{ChangeSecrets, Credential, Revoke};
 use raft_types::{BucketId, MillisUtc, Record};
 
 use super::super::channel::{Channel, internal};
 use super::export::{Catalog, Item, Subject, key_ids, keys};
+use super::levels::needs_level_9;
 use super::narrow::{adopted, narrower};
 use super::store::{Site, invalid, put_user};
 use crate::service::fault;
@@ -25,6 +27,18 @@ pub(super) const DIFFERS: &str =
 
 pub(super) async fn call<R: Record>(channel: &Channel, request: CatalogRequest) -> Result<R, Error> {
     channel.call(SiteRequest::Catalog(request.encode())).await
+}
+
+/// The sender must check this. An earlier release stores a policy that it cannot parse, and then denies everything to
+/// its holders.
+async fn require_level_9(channel: &Channel) -> Result<(), Error> {
+    match call::<RevisionRecord>(channel, CatalogRequest::RequireLevel9).await {
+        Err(Error::Refused(_)) => Err(invalid(
+            "it has an unknown action in an Allow, or a new rule with a MinIO ARN, so both sites need feature level 9; \
+             remove that, or upgrade the older site and see `holdfast admin cluster upgrade` there",
+        )),
+        other => other.map(drop),
+    }
 }
 
 /// Two entries that the sites created separately are the same if this is equal.
@@ -238,6 +252,9 @@ impl Site<'_> {
         let sends = self.pair.state.sends();
         if sends {
             self.stamp(&mut item, put.replaces).await?;
+        }
+        if needs_level_9(&item) {
+            Box::pin(require_level_9(channel)).await?;
         }
         put.stamps.clone_from(&item.row.stamps);
         put.entry.clone_from(&item.entry);

@@ -3,6 +3,7 @@
 mod exchange;
 mod export;
 mod exposure;
+mod levels;
 mod narrow;
 mod resolution;
 mod store;
@@ -17,7 +18,7 @@ use exchange::{CLASH, DIFFERS, call, identity, is_empty, was_replica};
 use export::{Catalog, Item, Subject, key_ids};
 use node_crypto::{ClusterSecret, Purpose};
 use raft_machine::{pair, replication, secrets};
-use raft_types::current::Mirror;
+use raft_types::current::{Feature, Mirror};
 use raft_types::pair::catalog::{CatalogRequest, Entry, Index, Indexed, Put, Verdict};
 use raft_types::pair::{PairRecord, PairState};
 use raft_types::records::{AccessKeyRecord, RevisionRecord};
@@ -26,7 +27,7 @@ use store::{Site, invalid};
 use tokio::time::{Duration, Instant};
 
 use super::channel::{Channel, cipher, decode, secret_of};
-use crate::service::{AdminService, CatalogSync, fault};
+use crate::service::{AdminService, CatalogSync, fault, require};
 
 /// Equal catalogs are compared this often even without a new revision, because a restore can reuse one.
 const RECHECK: Duration = Duration::from_secs(60);
@@ -148,6 +149,11 @@ pub(super) async fn serve(service: &AdminService, pair: &PairRecord, request: By
         }
         CatalogRequest::Revision => {
             let index = revision(service).await?;
+            Ok(RevisionRecord { index }.encode())
+        }
+        CatalogRequest::RequireLevel9 => {
+            let index = revision(service).await?;
+            require(&service.metadata.local(), Feature::ClientCompatibility)?;
             Ok(RevisionRecord { index }.encode())
         }
         CatalogRequest::Put(put) => Ok(Box::pin(site.receive(put)).await?.encode()),

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use api_admin::port::Error;
+use api_s3::documents::BucketDocuments;
 use api_s3::documents::notification::NotificationRules;
 use api_s3::documents::website::Website;
-use api_s3::documents::{BucketDocuments, Policy};
 use node_config::OPERATOR;
 use node_crypto::Purpose;
 use node_identity::grants::end_disabled_sessions;
@@ -27,6 +27,7 @@ use serde_json::Value as Json;
 
 use super::super::channel::{internal, secret_of};
 use super::export::{Catalog, Item, Subject};
+use super::levels::bucket_needs_level_9;
 use crate::service::{AdminService, fault, no_outcome, require};
 use crate::users::validate::ensure;
 
@@ -188,7 +189,7 @@ impl Site<'_> {
     /// Creates the bucket if necessary. It gets its owner only once it is covered, and so refuses clients' writes.
     async fn cover(self, item: &mut Item, name: BucketName, new: &BucketEntry) -> Result<BucketId, Error> {
         validate(&name, new)?;
-        if needs_level_9(&name, new) {
+        if bucket_needs_level_9(&name, new) {
             require(&self.service.metadata.local(), Feature::ClientCompatibility)?;
         }
         let reserved = &self.service.agreement.rules.reserved_buckets;
@@ -275,13 +276,6 @@ impl Site<'_> {
         }
         Ok(commands)
     }
-}
-
-/// The other site may have finalized its upgrade first.
-fn needs_level_9(name: &BucketName, bucket: &BucketEntry) -> bool {
-    let policy = Policy::parse(bucket.text(DocumentKind::Policy), name.as_str());
-    let events = NotificationRules::stored(bucket.text(DocumentKind::Notification)).unwrap_or_default();
-    policy.is_ok_and(|policy| policy.needs_level_9()) || events.rules.iter().any(|rule| rule.sends_minio_name)
 }
 
 fn validate(name: &BucketName, bucket: &BucketEntry) -> Result<(), Error> {

@@ -1,11 +1,13 @@
 //! Two sites with different cluster secrets, whose sealed calls pass through each other's gateway.
 
 mod following;
+mod levels;
 mod link_key;
 mod pairing;
 mod revocations;
 mod switches;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use api_admin::port::Admin;
@@ -50,16 +52,26 @@ const PUBLIC: &str = r#"{"Statement": {"Effect": "Allow", "Principal": "*", "Act
 struct Node {
     world: World,
     service: AdminService,
+    /// Acts like a release that knows nothing of feature level 9, and stores any policy.
+    is_earlier_release: AtomicBool,
 }
 
 impl Node {
     async fn new(seed: u8, yaml: &str) -> Arc<Self> {
         let world = Box::pin(World::empty(Options::default())).await;
+        Box::pin(Self::on(world, seed, yaml)).await
+    }
+
+    async fn on(world: World, seed: u8, yaml: &str) -> Arc<Self> {
         let mut service = admin_service(&world);
         service.identity.cluster = ClusterId([seed; 16]);
         Arc::get_mut(&mut service.agreement).unwrap().secret =
             Arc::new(cipher(&bytes(seed.into(), 32)).unwrap());
-        let node = Arc::new(Self { world, service });
+        let node = Arc::new(Self {
+            world,
+            service,
+            is_earlier_release: AtomicBool::new(false),
+        });
         node.load(yaml).await;
         let handler: Weak<Self> = Arc::downgrade(&node);
         assert!(node.world.gateway.site_handler.set(handler).is_ok());
@@ -249,6 +261,12 @@ impl SiteHandler for Node {
     fn handle(&self, caller: Caller, sealed: Bytes) -> BoxFuture<'_, Result<Bytes, port::Error>> {
         Box::pin(async move {
             let result = match open_request(&self.service, &caller, &sealed) {
+                Ok(SiteRequest::Catalog(request))
+                    if self.is_earlier_release.load(Ordering::Relaxed)
+                        && request == CatalogRequest::RequireLevel9.encode() =>
+                {
+                    Err(invalid("unknown request"))
+                }
                 Ok(SiteRequest::Catalog(request)) => {
                     Box::pin(serve(&self.service, &self.pair(), request)).await
                 }
@@ -386,7 +404,7 @@ async fn sites(primary: &str, standby: &str) -> (Arc<Node>, Arc<Node>) {
 
 async fn shut_down(nodes: [Arc<Node>; 2]) {
     for node in nodes {
-        let Node { world, service } = Arc::into_inner(node).unwrap();
+        let Node { world, service, .. } = Arc::into_inner(node).unwrap();
         drop(service);
         Box::pin(world.shutdown()).await;
     }
