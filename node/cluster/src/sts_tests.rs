@@ -1,5 +1,6 @@
 //! STS and session tokens, through the S3 service of one node.
 
+mod copies;
 mod levels;
 
 use std::sync::Arc;

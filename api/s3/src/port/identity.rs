@@ -160,6 +160,24 @@ impl Caller {
         self.session.as_ref()?.policy.as_ref()
     }
 
+    /// The same request with the rights of its session's parent. `None` if no session policy narrows those.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_session_policy(&self) -> Option<Self> {
+        let session = self.session.as_ref().filter(|session| session.policy.is_some())?;
+        let parent = Self::of_session(Arc::new(Session {
+            credential: Arc::clone(&session.credential),
+            token: SecretKey::new(String::new()),
+            parent: session.parent.clone(),
+            name: session.name.clone(),
+            expires: session.expires,
+            policy: None,
+            is_from_iam_node: false,
+            grant_ids: session.grant_ids.clone(),
+        }));
+        Some(parent.with_context(self.context().clone()))
+    }
+
     /// The ids under which its rights are looked up: its access key, or the parent key or roles of its session. One of
     /// them alone must allow a request. A temporary access key has no rights of its own.
     pub fn grant_ids(&self) -> impl Iterator<Item = &str> {

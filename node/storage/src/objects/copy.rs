@@ -99,7 +99,8 @@ impl Gateway {
             let ((_, caller, guarded, _), (attributes, kms)) = accepted.await?;
             let mut source = source?;
             if caller.context().has_hidden_tags {
-                self.check_tags_stay_hidden(&caller, &guarded, request.key.as_str(), source.handle.record())?;
+                let reader = Box::pin(self.widest_without_tags(&view, &caller, &request.source)).await?;
+                self.check_tags_stay_hidden(&reader, &guarded, request.key.as_str(), source.handle.record())?;
             }
             let Guarded { bucket, .. } = guarded;
             if caller.context().replaces_redirect {
@@ -189,6 +190,23 @@ impl Gateway {
             last_modified,
             source_version: info.version,
         })
+    }
+
+    /// The widest rights of the caller from which the source's tags are hidden. Users write their own session
+    /// policies, so they could otherwise copy with a narrow session and then read the tags with its parent.
+    async fn widest_without_tags(
+        &self,
+        view: &RequestView,
+        caller: &Caller,
+        source: &CopySource,
+    ) -> Result<Caller, Error> {
+        if let Some(parent) = caller.without_session_policy() {
+            let found = self.find_source(view, &parent, source).await?;
+            if found.handle.details.attributes.tags.is_empty() {
+                return Ok(parent);
+            }
+        }
+        Ok(caller.clone())
     }
 
     /// Finds the source with the caller's read access, and checks its conditions.
