@@ -239,3 +239,31 @@ fn hidden_tags_need_an_allow_once_a_policy_tests_tags() {
     put_statement(&mut world, "by-tag", &statement);
     assert_eq!(ann.status(&world, "PUT /books/c", &source), 403);
 }
+
+/// rclone creates its bucket before an upload, and goes on only after `BucketAlreadyOwnedByYou`.
+#[test]
+fn an_existing_bucket_counts_as_owned_only_for_its_users() {
+    let mut world = World::new(0);
+    let Key([id, secret]) = Key::of_new_user(&mut world, "ann");
+    let create = json!({"Effect": "Allow", "Action": "s3:CreateBucket", "Resource": "*"});
+    put_statement(&mut world, "create", &create);
+    put_policy(&mut world, "app", "Allow", "app*");
+    world.admin("access policies attach create --user ann");
+    world.admin("access policies attach app --user ann");
+    for (bucket, reader, code) in [
+        ("app", None, "BucketAlreadyOwnedByYou"),
+        ("shared", Some("ann"), "BucketAlreadyOwnedByYou"),
+        ("private", None, "BucketAlreadyExists"),
+        ("public", Some("*"), "BucketAlreadyExists"),
+    ] {
+        let line = format!("PUT /{bucket}");
+        world.send(&line, &[], b"").ok();
+        if let Some(reader) = reader {
+            let list = json!({"Effect": "Allow", "Principal": {"AWS": reader}, "Action": "s3:ListBucket", "Resource": "*"});
+            let policy = json!({"Statement": list}).to_string();
+            world.send(&format!("{line}?policy"), &[], policy.as_bytes()).ok();
+        }
+        let response = world.node().send((&id, &secret), &line, &[], b"");
+        assert!(response.text().contains(code), "{bucket}: {}", response.text());
+    }
+}
