@@ -58,3 +58,10 @@ def test_empty_dialog_is_refused(ui: Visitor, cluster: Cluster) -> None:
         response = ui.post(target, **fields)
         assert response.status == 400
         assert "Enter a place" in response.text()
+
+
+def test_warning_precedes_the_new_users_page(ui: Visitor) -> None:
+    ui.open("users")
+    ui.act("Create user", "no bucket matches", fields={"name": "typist", "buckets": "mistyped"})
+    ui.page.get_by_role("button", name="Done").click()
+    ui.sees("No access keys")

@@ -145,11 +145,13 @@ async function submit(form, button) {
       return continueSteps(steps);
     }
     form.closest("dialog")?.close();
+    if (done.details) showDetails(done.details);
     if (done.location) {
+      // Leaving the page would discard the warnings unread.
+      if (done.details) await new Promise((resolve) => find("#result").addEventListener("close", resolve, { once: true }));
       sessionStorage.setItem("message", done.message);
       return location.assign(done.location);
     }
-    if (done.details) showDetails(done.details);
     await refresh();
     if (done.message) toast(done.message);
   } catch (error) {
