@@ -90,3 +90,33 @@ fn credentials<'a>(document: &'a Json, name: &Json) -> &'a Json {
         None => &Json::Null,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use node_config::ClusterSettings;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_trailer_is_no_setting_and_no_setting_is_a_trailer() {
+        let keys = InheritedKeys(vec![json!({"access_key_id": "old"})]);
+        let trailer = keys.encode();
+        assert_eq!(
+            trailer,
+            "\n# inherited keys: 5b7b226163636573735f6b65795f6964223a226f6c64227d5d"
+        );
+
+        let document = "backends: [{name: disk, path: /srv}]\n";
+        let stored = format!("{document}{trailer}");
+        let (text, decoded) = InheritedKeys::split(&stored);
+        assert_eq!(text, document);
+        assert_eq!(decoded.0, keys.0);
+        let [with, without] = [stored.as_str(), document].map(|text| ClusterSettings::read(text).unwrap());
+        assert_eq!(with.document(), without.document());
+
+        // A document ends with a newline, and a trailer does not.
+        assert!(without.document().ends_with(b"\n"));
+        assert!(InheritedKeys::split(&format!("{stored}\n")).1.0.is_empty());
+    }
+}

@@ -21,6 +21,14 @@ impl FileEdit {
         let mut old = old.clone();
         let mut new = old.clone();
         merge(&mut new, keys);
+        // A file's first `users` replace those in the settings, or the key from `init` would keep every bucket.
+        if old["users"].is_null()
+            && new["users"].is_array()
+            && has_no_drift(current, &old)
+            && let Ok(mut document) = current.to_json()
+        {
+            old["users"] = document["users"].take();
+        }
         // An entry without a name is matched by its content, and the stored form omits defaults.
         let stored = |keys: &Json| current.with_keys(keys)?.to_json();
         if old != new
@@ -65,15 +73,19 @@ impl FileEdit {
     pub fn is_stale(&self, current: &ClusterSettings) -> Result<bool, Problems> {
         let mut old = self.old.clone();
         copy_to_removed(&mut old, &self.new, &current.to_json()?);
-        let had_no_drift = current
-            .with_keys(&old)
-            .is_ok_and(|settings| settings.document() == current.document());
+        let had_no_drift = has_no_drift(current, &old);
         let undo = Self {
             old: self.new.clone(),
             new: old,
         };
         Ok(!had_no_drift && !undo.is_in_effect(current))
     }
+}
+
+fn has_no_drift(current: &ClusterSettings, keys: &Json) -> bool {
+    current
+        .with_keys(keys)
+        .is_ok_and(|settings| settings.document() == current.document())
 }
 
 /// Replaces each list in `keys` with the one at the same path in `document`.

@@ -89,3 +89,22 @@ async fn only_a_rotation_replaces_the_key_of_a_restored_file() {
     expect_only_key(&node, &own, "first").await;
     expect_only_key(&node, &file("third"), "third").await;
 }
+
+#[tokio::test]
+async fn the_first_users_of_a_managed_file_end_the_key_from_init() {
+    let users = |key: &str| {
+        let user =
+            json!({"access_key_id": key, "secret_access_key": "secret-of-the-key", "allowed_buckets": ["*"]});
+        json!({"users": [user]})
+    };
+    let world = World::new().await;
+    let node = agreement(&world, first(&world));
+    let founded = file("first").with_keys(&users("from-init")).unwrap();
+    Box::pin(node.reach(&founded)).await.unwrap();
+
+    let own = managed(json!({}), users("own"));
+    Box::pin(node.reach(&own)).await.unwrap();
+    let (_, settings) = node.present().unwrap();
+    assert_eq!(settings.users.len(), 1);
+    assert_eq!(settings.users[0].credential.access_key_id, "own");
+}
