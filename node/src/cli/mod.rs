@@ -294,6 +294,9 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
         Command::Config(ConfigCommand::Check(looked_at)) => {
             let file = looked_at.path();
             let config = load(&file)?.config;
+            if let Some(problems) = &config.cluster.file.edit_problems {
+                return Err(problems.clone().into());
+            }
             ownership::check(&file, &config)?;
             if let Some(note) = protection::note(&config) {
                 eprintln!("holdfast: note: {note}");

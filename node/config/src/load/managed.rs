@@ -62,22 +62,30 @@ pub(super) fn complete(
         }
         // Otherwise the node has no settings until it has reached its cluster.
         if !saved.settings.is_empty() || tree.gives("backends") {
-            config.cluster = offline_settings(saved, &file.cluster_keys, warnings)
+            (config.cluster, file.edit_problems) = offline_settings(saved, &file.cluster_keys)
                 .map_err(|problems| Vec::from_iter(problems.iter().cloned()))?;
         }
     }
+    let problems = file.edit_problems.iter().flat_map(Problems::iter);
+    warnings.extend(problems.map(Problem::redacted).map(|problem| Warning {
+        path: problem.path,
+        message: format!(
+            "{}; this file's edit conflicts with the cluster settings, and is not applied",
+            problem.message
+        ),
+    }));
     config.cluster.file = Arc::new(file);
     Ok(())
 }
 
 /// The settings for use without a cluster: the saved ones, with what has changed in the file since they were saved.
+/// Also returns the problems of an edit that had to be left out.
 fn offline_settings(
     saved: &SavedCluster,
     keys: &Json,
-    warnings: &mut Vec<Warning>,
-) -> Result<ClusterSettings, Problems> {
+) -> Result<(ClusterSettings, Option<Problems>), Problems> {
     if saved.settings.is_empty() {
-        return ClusterSettings::read(&keys.to_string());
+        return Ok((ClusterSettings::read(&keys.to_string())?, None));
     }
     let current = ClusterSettings::read(&saved.settings)?;
     let edit = match &saved.file_keys {
@@ -85,25 +93,19 @@ fn offline_settings(
         None => FileEdit::adding(keys),
     };
     let problems = match edit.reconcile(&current) {
-        Ok((settings, _)) => return Ok(settings),
+        Ok((settings, _)) => return Ok((settings, None)),
         Err(problems) if saved.is_founded => problems,
         Err(problems) => return Err(problems),
     };
     // An admin's change must not keep the node from starting, and a restore may need the file's new credentials.
-    warnings.extend(problems.iter().map(|problem| Warning {
-        path: problem.path.clone(),
-        message: format!(
-            "{}; this file's edit conflicts with the cluster settings, and is not applied",
-            problem.message
-        ),
-    }));
     let backends = FileEdit {
         old: json!({"backends": edit.old["backends"]}),
         new: json!({"backends": edit.new["backends"]}),
     };
-    Ok(backends
+    let settings = backends
         .reconcile(&current)
-        .map_or(current, |(settings, _)| settings))
+        .map_or(current, |(settings, _)| settings);
+    Ok((settings, Some(problems)))
 }
 
 #[allow(deprecated, reason = "callers of release 0.4.0 can read these fields")]
@@ -197,10 +199,9 @@ oidc:
         let current = ClusterSettings::read(SETTINGS).unwrap();
         let corp = current.to_json().unwrap()["oidc"]["issuers"][0].take();
         let keys = json!({"oidc": {"issuers": [corp]}});
-        let mut warnings = Vec::new();
-        let settings = offline_settings(&saved(&keys), &keys, &mut warnings).unwrap();
+        let (settings, problems) = offline_settings(&saved(&keys), &keys).unwrap();
         assert_eq!(settings.document(), current.document());
-        assert!(warnings.is_empty());
+        assert!(problems.is_none());
     }
 
     #[test]
@@ -208,13 +209,12 @@ oidc:
         let old: Json = yaml_serde::from_str(SETTINGS).unwrap();
         let mut keys = json!({"backends": old["backends"], "oidc": {"issuers": [old["oidc"]["issuers"][0]]}});
         keys["backends"][0]["secret_access_key"] = "new".into();
-        let mut warnings = Vec::new();
-        let settings = offline_settings(&saved(&old), &keys, &mut warnings).unwrap();
+        let (settings, problems) = offline_settings(&saved(&old), &keys).unwrap();
         assert_eq!(
             settings.to_json().unwrap()["backends"][0]["secret_access_key"],
             "new"
         );
         assert_eq!(settings.oidc.issuers.len(), 2);
-        assert!(!warnings.is_empty());
+        assert!(problems.is_some());
     }
 }

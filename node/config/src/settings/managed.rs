@@ -48,6 +48,8 @@ pub struct FileSource {
     pub saved: SavedCluster,
     /// Set if the node has started without its file's edit. `saved.file_keys` then stays the base of the next edit.
     pub has_conflict: AtomicBool,
+    /// Why the file's edit is invalid together with `saved`. A node still starts, but a check of the file fails.
+    pub edit_problems: Option<crate::Problems>,
     /// Why the default `data_dir` may not be persistent.
     pub data_dir_warning: Option<crate::Warning>,
     /// Whether `holdfast serve DIR` has generated the keys from the environment.
