@@ -72,6 +72,21 @@ impl Problems {
         self
     }
 
+    /// With each problem as [`Problem::redacted`] returns it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn redacted(mut self) -> Self {
+        let redacted = Vec::from_iter(self.iter().map(Problem::redacted));
+        if redacted != self.problems {
+            self.problems = redacted;
+            self.warnings.push(Warning {
+                path: String::new(),
+                message: "the omitted text may be secret; `holdfast config check FILE` shows it".to_owned(),
+            });
+        }
+        self
+    }
+
     /// Every problem, in the order of the reference page.
     pub fn iter(&self) -> impl Iterator<Item = &Problem> {
         self.problems.iter()

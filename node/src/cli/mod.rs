@@ -276,7 +276,7 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
         Command::Admin(arguments) => return Ok(node_cli::admin(arguments)?),
         Command::Serve(ServeArgs {
             config: Some(file), ..
-        }) => serve::serve(&[], move || Loader::new().file(&file))?,
+        }) => serve::serve(&[], move || Loader::new().file(&file)).map_err(StartError::redacted)?,
         Command::Serve(ServeArgs {
             dir: Some(dir),
             address,

@@ -43,6 +43,16 @@ pub(super) enum StartError {
     Parent(io::Error),
 }
 
+impl StartError {
+    /// Omits the text of a rejected file, because a service's standard error is its log.
+    pub(super) fn redacted(self) -> Self {
+        match self {
+            Self::Config(problems) => Self::Config(problems.redacted()),
+            other => other,
+        }
+    }
+}
+
 /// Runs a node on the configuration that `loader` reads. `used_variables` are those that the caller has read itself.
 pub(super) fn serve(
     used_variables: &[&str],

@@ -66,9 +66,15 @@ holdfast: warning: redis: has no effect: Holdfast uses no Redis; nodes share usa
         &["-config", &path],
         &["--config", &path],
     ] {
+        let expected = if arguments[0] == "config" {
+            expected.to_owned()
+        } else {
+            expected.replace("\"here\"", "<omitted>")
+                + "holdfast: warning: the omitted text may be secret; `holdfast config check FILE` shows it\n"
+        };
         assert_eq!(
             output(arguments),
-            (Some(1), String::new(), expected.to_owned()),
+            (Some(1), String::new(), expected),
             "{arguments:?}"
         );
     }

@@ -86,7 +86,7 @@ pub(super) async fn pair(
     if request.dry_run {
         return Ok(preview);
     }
-    audit!(WARN, "admin.site", %admin, endpoint = %preview.other_endpoint, "admin is pairing this site");
+    audit!(WARN, "admin.site", %admin, endpoint = %node_common::url_origin(&preview.other_endpoint), "admin is pairing this site");
     control::store(service, &mut pair).await?;
     join.dry_run = false;
     if let Err(error) = control::call(&channel, ControlRequest::Join(join)).await {
@@ -123,7 +123,7 @@ pub(super) async fn accept(
         let key = sealed(service, &join.caller)?;
         let channel = Channel::open(service, &join.caller.address, &key).boxed().await;
         check_return_link(&channel.map_err(refused)?).await?;
-        audit!(WARN, "admin.site", endpoint = %join.caller.address.endpoint, "a site used its invitation");
+        audit!(WARN, "admin.site", endpoint = %node_common::url_origin(&join.caller.address.endpoint), "a site used its invitation");
         pair.peer = Some(join.caller.address);
         pair.keys = vec![key];
         pair.excluded = join.excluded;

@@ -7,7 +7,7 @@ use crate::schema::ROOT;
 const OMITTED: &str = "<omitted>";
 
 impl Problem {
-    /// For a running node's log and status: without quoted values, and without keys that resemble no known one.
+    /// For a node's log and status: without quoted values, and without keys that resemble no known one.
     #[doc(hidden)]
     #[must_use]
     pub fn redacted(&self) -> Self {

@@ -29,6 +29,21 @@ pub(super) fn unavailable(issuer: &IssuerSettings, cause: &str) -> OidcError {
     ))
 }
 
+/// As [`unavailable`], for a request to `url`.
+pub(super) fn failed_at(issuer: &IssuerSettings, url: &str, cause: &str) -> OidcError {
+    unavailable(issuer, &format!("{}: {cause}", for_log(url)))
+}
+
+/// Omits the user, path and query, any of which may hold a token.
+fn for_log(url: &str) -> String {
+    let origin = node_common::url_origin(url);
+    if url.ends_with("/.well-known/openid-configuration") {
+        format!("the discovery document at {origin}")
+    } else {
+        origin
+    }
+}
+
 /// Whether a discovered endpoint uses HTTPS. An issuer without TLS, which is on loopback, may name others there.
 pub(super) fn is_secure(issuer_url: &str, endpoint: &str) -> bool {
     let Ok(uri) = endpoint.parse::<Uri>() else {
@@ -47,8 +62,8 @@ pub(super) fn is_secure(issuer_url: &str, endpoint: &str) -> bool {
 pub(super) async fn get(issuer: &IssuerSettings, url: &str) -> Result<Value, OidcError> {
     let (status, document) = send(issuer, url, Builder::new(), Bytes::new()).await?;
     if status != StatusCode::OK || !document.is_object() {
-        let cause = format!("{url} responded with {status}; expected 200 and a JSON object");
-        return Err(unavailable(issuer, &cause));
+        let cause = format!("responded with {status}; expected 200 and a JSON object");
+        return Err(failed_at(issuer, url, &cause));
     }
     Ok(document)
 }
@@ -66,7 +81,7 @@ pub(super) async fn send(
         Ok(Err(error)) => chain(&*error),
         Err(_) => format!("no response within {TIMEOUT:?}"),
     };
-    Err(unavailable(issuer, &format!("{url}: {cause}")))
+    Err(failed_at(issuer, url, &cause))
 }
 
 /// Moves a URL under the issuer's, or on the same host, to `internal_url`.
@@ -114,4 +129,18 @@ async fn round_trip(
         response.status,
         serde_json::from_slice(&content).unwrap_or_default(),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_logged_url_has_no_token() {
+        assert_eq!(for_log("https://a:token@id.test/token?token"), "https://id.test");
+        assert_eq!(
+            for_log("https://id.test/token/.well-known/openid-configuration"),
+            "the discovery document at https://id.test"
+        );
+    }
 }

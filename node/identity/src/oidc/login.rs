@@ -13,7 +13,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::cache::busy;
-use super::client::{self, unavailable};
+use super::client::{self, failed_at};
 use super::jwt::invalid;
 use super::provider::Provider;
 use super::{Identity, OidcError, Providers};
@@ -126,9 +126,10 @@ async fn user_info(provider: &Arc<Provider>, access_token: &str) -> Result<Value
     let head = Request::builder().header(AUTHORIZATION, format!("Bearer {access_token}"));
     match client::send(&provider.issuer, &url, head, Default::default()).await? {
         (status, claims) if status.is_success() => Ok(claims),
-        (status, _) => Err(unavailable(
+        (status, _) => Err(failed_at(
             &provider.issuer,
-            &format!("{url} responded with {status}"),
+            &url,
+            &format!("UserInfo responded with {status}"),
         )),
     }
 }
@@ -173,8 +174,8 @@ async fn exchange(
         )),
         _ => {
             let cause =
-                format!("{url} sent no ID token ({status}, {error:.64}); check client_id and client_secret");
-            Err(unavailable(issuer, &cause))
+                format!("sent no ID token ({status}, {error:.64}); check client_id and client_secret");
+            Err(failed_at(issuer, &url, &cause))
         }
     }
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::cache::{Cache, MAX_WAITING};
-use super::client::{self, unavailable};
+use super::client::{self, failed_at, unavailable};
 use super::jwt::{KeySet, Token};
 use super::{Identity, OidcError};
 
@@ -56,9 +56,8 @@ impl Provider {
         let discovery = self.discovery().await?;
         let url = discovery[field].as_str().unwrap_or_default();
         if !client::is_secure(&self.issuer.url, url) {
-            let cause =
-                format!("{field} in its discovery document must be an https URL, but is `{url:.200}`");
-            return Err(unavailable(&self.issuer, &cause));
+            let cause = format!("{field} in its discovery document must be an https URL");
+            return Err(failed_at(&self.issuer, url, &cause));
         }
         Ok(url.to_owned())
     }
@@ -86,6 +85,7 @@ impl Provider {
             None => self.endpoint("jwks_uri").await?,
         };
         let document = client::get(&self.issuer, &url).await?;
-        KeySet::parse(&document).map_err(|cause| unavailable(&self.issuer, &format!("{url}: {cause}")))
+        KeySet::parse(&document)
+            .map_err(|cause| failed_at(&self.issuer, &url, &format!("its key set: {cause}")))
     }
 }
