@@ -23,7 +23,7 @@ use crate::service::{AdminService, fault, no_outcome, require};
 use crate::settings::refused;
 
 /// What a kit depends on. Its fingerprint has [`PART_BYTES`] for each. Append new parts, because stored rows have fewer.
-const PARTS: [&str; 8] = [
+const PARTS: [&str; 9] = [
     "the settings",
     "the nodes",
     "the master key",
@@ -32,6 +32,7 @@ const PARTS: [&str; 8] = [
     "the node that wrote it",
     "this node's backend credentials",
     "encryption.vault",
+    "encryption.previous_keys",
 ];
 /// The parts that every release has written.
 const MIN_PARTS: usize = 4;
@@ -213,6 +214,21 @@ impl AdminService {
         access
     }
 
+    /// After a rotation and back, only these show that a kit lacks a key. The held keys would not do, because a
+    /// replacement adds to them after its kit is written.
+    async fn configured_previous_keys(&self) -> String {
+        let listed = self.config.lock().cluster.file.node_keys["encryption"]["previous_keys"].clone();
+        let mut keys: Vec<String> = serde_json::from_value(listed).unwrap_or_default();
+        for key in &mut keys {
+            // By content, because a machine that is set up from the kit has other paths.
+            if let Some(path) = key.strip_prefix("file:").map(PathBuf::from) {
+                *key = hex::encode(raft_time::host::fs(std::fs::read, path).await.unwrap_or_default());
+            }
+        }
+        keys.sort();
+        keys.join("\n")
+    }
+
     async fn kit_fingerprint(&self, pending: &Pending) -> Result<Vec<u8>, Error> {
         let authority = match self.cluster_config() {
             Ok(cluster) => raft_time::host::fs(std::fs::read_to_string, cluster.tls.ca_file)
@@ -221,6 +237,7 @@ impl AdminService {
             Err(_) => String::new(),
         };
         let vault = self.vault_access().await;
+        let previous_keys = self.configured_previous_keys().await;
         let (shared_credentials, own_credentials) = self.backend_credentials()?;
         let view = self.metadata.local();
         let settings = queries::settings(&view)
@@ -245,6 +262,7 @@ impl AdminService {
             self.access.own.to_string(),
             own_credentials,
             vault,
+            previous_keys,
         ];
         let macs = parts
             .iter()
@@ -269,8 +287,9 @@ fn changed_parts(recorded: &[u8], current: &[u8]) -> Vec<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use node_config::{Config, Loader};
+    use node_config::{Config, FileSource, Loader};
     use node_storage::testing::World;
+    use serde_json::json;
 
     use super::*;
 
@@ -280,6 +299,39 @@ mod tests {
              encryption: {{enabled: false, vault: {{address: 'https://vault.test', key_name: k, token: {token}}}}}"
         );
         Loader::new().text("test", &yaml).load().unwrap().config
+    }
+
+    #[tokio::test]
+    async fn new_credentials_and_previous_keys_outdate_the_kit() {
+        let world = Box::pin(World::new()).await;
+        let service = crate::tests::admin_service(&world);
+        let yaml = "backends: [{name: memory-1, type: memory}, \
+                    {name: cloud, endpoint: 'https://s3.test', bucket: b, access_key_id: ID, secret_access_key: old}]";
+        let own = Loader::new().text("test", yaml).load().unwrap().config.cluster;
+        let mut cluster_keys = own.file.cluster_keys.clone();
+        Box::pin(service.agreement.reach(&own)).await.unwrap();
+        service.config.lock().cluster = own;
+        let pending = Pending::default();
+        let recorded = service.kit_fingerprint(&pending).await.unwrap();
+
+        cluster_keys["backends"][1]["secret_access_key"] = "new".into();
+        service.config.lock().cluster.file = Arc::new(FileSource {
+            node_keys: json!({"encryption": {"previous_keys": ["seed:an-earlier-seed"]}}),
+            cluster_keys: cluster_keys.clone(),
+            ..FileSource::default()
+        });
+        let current = service.kit_fingerprint(&pending).await.unwrap();
+        assert_eq!(
+            changed_parts(&recorded, &current),
+            ["this node's backend credentials", "encryption.previous_keys"]
+        );
+
+        let share = service
+            .agreement
+            .edit(|json| node_config::merge(json, &cluster_keys));
+        Box::pin(share).await.unwrap();
+        let current = service.kit_fingerprint(&pending).await.unwrap();
+        assert!(changed_parts(&recorded, &current).contains(&"the backends' credentials"));
     }
 
     #[tokio::test]
