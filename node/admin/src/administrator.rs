@@ -4,11 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use api_admin::port::{ClusterStatus, Error};
-use node_common::findings::Finding;
+use node_common::findings::{Code, Finding};
 use raft::MetadataHandle;
 
 use crate::service::AdminService;
 use crate::watchers::Watchers;
+
+/// A status without problems, and its findings.
+type Halted = (ClusterStatus, Vec<Finding>);
 
 /// Serves admin requests once the node has started. Clones share state.
 #[derive(Clone, Debug, Default)]
@@ -17,7 +20,7 @@ pub struct Administrator {
     /// The problems to report until the node has started.
     pub(crate) startup_problems: Arc<parking_lot::Mutex<Vec<Finding>>>,
     /// The status of a node that does not start because its metadata is older than the backends.
-    pub(crate) halted: Arc<parking_lot::Mutex<Option<ClusterStatus>>>,
+    pub(crate) halted: Arc<parking_lot::Mutex<Option<Halted>>>,
     /// Queues this node's changes of entities, which would all conflict with each other.
     pub(crate) entity_changes: Arc<tokio::sync::Mutex<()>>,
     pub watchers: Arc<Watchers>,
@@ -49,7 +52,7 @@ impl Administrator {
     }
 
     /// Sets or clears the status to report in place of the started node's.
-    pub fn set_halted(&self, status: Option<ClusterStatus>) {
+    pub fn set_halted(&self, status: Option<Halted>) {
         *self.halted.lock() = status;
     }
 
@@ -60,17 +63,18 @@ impl Administrator {
                 .halted
                 .lock()
                 .as_ref()
-                .and_then(|status| status.problems.first())
+                .and_then(|(_, findings)| findings.first())
             {
-                return Error::Unavailable(problem.what.clone());
+                return Error::Unavailable(problem.to_string());
             }
             let problems = self.startup_problems.lock();
             let mut why = "this node is starting".to_owned();
             if problems.is_empty() {
                 why += ": it waits for a majority of the nodes, a provider or Vault; its log says which";
             }
-            for Finding { node, what, .. } in problems.iter() {
-                why += &format!("\n{}: {what}", node.as_deref().unwrap_or_default());
+            why += &format!(" [{}]", Code::NodeStarting.name());
+            for problem in problems.iter() {
+                why += &format!("\n{}: {problem}", problem.node.as_deref().unwrap_or_default());
             }
             Error::Unavailable(why)
         })

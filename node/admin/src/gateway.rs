@@ -24,7 +24,7 @@ impl AdminGateway for Administrator {
     }
 
     async fn status(&self) -> Result<ClusterStatus, Error> {
-        if let Some(status) = self.halted.lock().clone() {
+        if let Some((status, _)) = self.halted_status() {
             return Ok(status);
         }
         self.service()?.status().await

@@ -84,7 +84,12 @@ impl NodesCommand {
         let wait_ms = millis(wait);
         let told = match self {
             Self::List => {
-                return form.write(&node.status().await?.nodes, |nodes| show::nodes(nodes));
+                let nodes = node.status().await?.nodes;
+                if nodes.is_empty() {
+                    let why = "this node cannot list the nodes; `holdfast admin status` shows why";
+                    return Err(AdminError::other(why));
+                }
+                return form.write(&nodes, |nodes| show::nodes(nodes));
             }
             Self::Invite(arguments) => return arguments.at(node, form).await,
             Self::Retire(arguments) => return arguments.at(node).await,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use api_admin::port::{ClusterStatus, Problem};
+use api_admin::port::ClusterStatus;
 use node_admin::Administrator;
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::standalone_disk;
@@ -13,6 +13,7 @@ use node_cluster::backup::Backup;
 use node_cluster::backup::markers::{Location, MarkerKeeper};
 use node_cluster::settings::agreement::Agreement;
 use node_cluster::settings::storage_policy;
+use node_common::findings::{Code, Finding};
 use node_config::{BackendKind, ClusterSettings, Config};
 use node_server::lifecycle::AssembleError;
 use node_storage::metadata::Metadata;
@@ -92,26 +93,26 @@ pub(super) async fn wait_while_halted(
     Ok(())
 }
 
-fn status(metadata: &Metadata, identity: &Identity, problem: &str) -> Result<ClusterStatus, Fault> {
+fn status(
+    metadata: &Metadata,
+    identity: &Identity,
+    problem: &str,
+) -> Result<(ClusterStatus, Vec<Finding>), Fault> {
     let leadership = metadata.leadership();
     let nodes = queries::nodes(&metadata.local())?;
     let leader = nodes.iter().find(|(id, _)| Some(*id) == leadership.leader);
-    let mut problems = vec![Problem {
-        node: None,
-        what: problem.to_owned(),
-    }];
-    problems.extend(metadata.handle().findings().into_iter().map(|found| Problem {
-        node: Some(found.node),
-        what: found.what,
-    }));
-    Ok(ClusterStatus {
+    let mut findings = vec![Finding::new(Code::MetadataConflict, problem)];
+    for found in metadata.handle().findings() {
+        findings.push(Finding::new(found.code, found.what).on_node(&found.node));
+    }
+    let status = ClusterStatus {
         cluster: identity.cluster.to_string(),
         incarnation: identity.incarnation.counter.0,
         feature_level: identity.feature_level.0,
         answered_by: metadata.handle().identity().name.to_string(),
         leader: leader.map(|(_, node)| node.name.to_string()),
         term: leadership.term,
-        problems,
         ..ClusterStatus::default()
-    })
+    };
+    Ok((status, findings))
 }

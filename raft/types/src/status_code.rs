@@ -113,6 +113,9 @@ catalogue! {
     PeerUnreachable = "peer-unreachable", Problem, after 0,
         "The leader cannot reach a node."
         => "Check that it runs, and that its peer port is open.";
+    NodeStarting = "node-starting", Problem, after 0,
+        "The queried node has not started yet."
+        => "Ask another node. Its log says what it waits for.";
     NodeSilent = "node-silent", Problem, after 0,
         "A reachable node sends no status."
         => "Wait for it to start, or see its log.";

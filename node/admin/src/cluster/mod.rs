@@ -32,6 +32,9 @@ const LONGEST_CERTIFICATE: usize = 16 << 10;
 #[tonic::async_trait]
 impl Cluster for Administrator {
     async fn get_health(&self, _: Request<GetHealthRequest>) -> Result<Response<Health>, Status> {
+        if let Some((_, health)) = self.halted_status() {
+            return Ok(Response::new(health));
+        }
         let (_, health) = self.service()?.assess().await?;
         Ok(Response::new(health))
     }

@@ -20,11 +20,40 @@ use raft_machine::queries;
 use raft_types::records::{BackendRecord, BackendState, Identity, NodeRecord, VoteWish};
 use raft_types::{BackendId, NodeId};
 
+use crate::Administrator;
 use crate::census::Caller;
 use crate::service::{AdminService, ReceivedReport, by_node, fault, is_recent};
 
 /// Free space below which `status` warns, or a quarter of a small disk. The log grows while a node is down.
 const LOW_DISK: u64 = 1 << 30;
+
+/// The rows that many checks build on.
+pub(crate) struct Tables {
+    pub(crate) nodes: Result<Vec<(NodeId, NodeRecord)>, Error>,
+    pub(crate) backends: Result<Vec<(BackendId, BackendRecord)>, Error>,
+}
+
+impl Tables {
+    pub(crate) fn read(view: &View) -> Self {
+        Self {
+            nodes: queries::nodes(view).map_err(fault),
+            backends: queries::backends(view).map_err(fault),
+        }
+    }
+}
+
+impl Administrator {
+    /// The status of a halted node. It has findings, but no figures.
+    pub(crate) fn halted_status(&self) -> Option<(ClusterStatus, Health)> {
+        let (mut status, findings) = self.halted.lock().clone()?;
+        let mut assessment = assessment(findings);
+        assessment.leader.clone_from(&status.leader);
+        status.problems = assessment.problems();
+        let mut health = Health::default();
+        health.assessment = Some(assessment);
+        Some((status, health))
+    }
+}
 
 impl AdminService {
     pub(crate) async fn status(&self) -> Result<ClusterStatus, Error> {
@@ -33,12 +62,19 @@ impl AdminService {
 
     /// The status and the health, for an operator: outdated cached results are refreshed first.
     pub async fn assess(&self) -> Result<(ClusterStatus, Health), Error> {
-        Box::pin(self.assess_for(Caller::Operator)).await
+        Ok(self.assess_for(Caller::Operator).await)
     }
 
-    /// The one list of problems, for the CLI, the console and the metrics. It fails only if the nodes or the backends
-    /// cannot be listed, because the checks build on those.
-    pub(crate) async fn assess_for(&self, caller: Caller) -> Result<(ClusterStatus, Health), Error> {
+    /// The one list of problems, for the CLI, the console and the metrics.
+    pub(crate) async fn assess_for(&self, caller: Caller) -> (ClusterStatus, Health) {
+        Box::pin(self.assess_with(caller, Tables::read)).await
+    }
+
+    pub(crate) async fn assess_with(
+        &self,
+        caller: Caller,
+        read: fn(&View) -> Tables,
+    ) -> (ClusterStatus, Health) {
         let (overview, legacy_objects, census) = tokio::join!(
             self.settled_overview(),
             Box::pin(self.legacy_object_problems(caller)),
@@ -50,8 +86,11 @@ impl AdminService {
         let own = self
             .local_status
             .describe(self.metadata.applied_index(), self.keys.locked());
-        let nodes = queries::nodes(&view).map_err(fault)?;
+        let tables = read(&view);
         let mut unchecked = Vec::new();
+        let nodes = checked("nodes", tables.nodes, &mut unchecked);
+        let backends = checked("backends", tables.backends, &mut unchecked);
+        let has_tables = unchecked.is_empty();
         let identity = checked(
             "feature level",
             queries::identity(&view).map_err(fault),
@@ -75,13 +114,20 @@ impl AdminService {
             abstaining: ids.filter(|id| handle.abstains(*id)).collect(),
             overview,
             nodes,
-            backends: queries::backends(&view).map_err(fault)?,
+            backends,
             incidents: checked("incidents", incidents.map_err(fault), &mut unchecked),
             now_ms: SystemClock.now().0,
         };
         let mut status = facts.status();
         let mut found = Box::pin(self.causes(&facts)).await;
         found.extend(unchecked);
+        if facts.nodes.is_empty() {
+            // This node still knows itself, and whether there is a leader.
+            status.answered_by = self.metadata.handle().identity().name.to_string();
+            status.leader = facts.leader().map(|id| format!("with id {}", id.0));
+            let own = facts.own.1.findings().into_iter();
+            found.extend(own.map(|finding| finding.on_node(&status.answered_by)));
+        }
         found.extend(facts.findings(&status.nodes));
         found.extend(self.stored_problems(&view, &facts));
         found.extend(legacy_objects);
@@ -90,7 +136,11 @@ impl AdminService {
 
         let census = census.map_err(fault);
         let census = census.as_ref().map(Option::as_deref).map_err(Error::clone);
-        let mut findings = Findings::of(self, &view, &facts, census, changed_since_kit);
+        let mut findings = if has_tables {
+            Findings::of(self, &view, &facts, census, changed_since_kit)
+        } else {
+            Findings::without_tables(self, &view, &facts, changed_since_kit)
+        };
         found.append(&mut findings.list);
         found.sort_by_key(|finding| (finding.code.severity(), finding.code));
 
@@ -108,7 +158,7 @@ impl AdminService {
             .push(findings.protection().summary(status.backup_age_ms));
         status.problems = assessment.problems();
         findings.health.assessment = Some(assessment);
-        Ok((status, findings.health))
+        (status, findings.health)
     }
 
     /// The problems that the metadata shows without any node's report.

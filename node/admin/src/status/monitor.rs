@@ -133,10 +133,7 @@ impl AdminService {
 
     /// `forecasts` and `counts` are those that were published last.
     async fn publish_status(&self, forecasts: &mut Vec<BudgetForecast>, counts: &mut BTreeMap<Code, u32>) {
-        let Ok((status, health)) = self.assess_for(Caller::Monitor).await else {
-            publish_findings(counts, &[Code::CheckFailed]);
-            return metrics::gauge!(names::STATUS_PROBLEMS).set(1.0);
-        };
+        let (status, health) = self.assess_for(Caller::Monitor).await;
         let findings = health
             .assessment
             .iter()
@@ -155,7 +152,7 @@ impl AdminService {
         metrics::gauge!(names::STATUS_PROBLEMS).set(status.problems.len() as f64);
         let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
         let drifted = reports.filter(|report| !report.drift.is_empty());
-        metrics::gauge!(names::CONFIG_DRIFT).set(drifted.count() as f64);
+        metrics::gauge!(names::CONFIG_DRIFT).set(figure(drifted.count() as u64));
         metrics::gauge!(names::HISTORY_BYTES).set(figure(health.history_bytes));
         metrics::gauge!(names::HISTORY_SHORTENED).set(figure(health.shortened_histories));
         for (kind, failures) in [

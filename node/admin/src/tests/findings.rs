@@ -4,18 +4,20 @@ use std::time::Duration;
 
 use api_admin::port::Error;
 use node_common::ScrubMode;
-use node_common::findings::Code;
+use node_common::findings::{Code, Finding};
 use node_storage::jobs::JobId;
 use node_storage::node_report::{About, Drift, JobReport};
 use node_storage::testing::{Options, TestBody, World, bytes};
+use raft::View;
 use raft_machine::queries;
 
 use super::admin_service;
 use super::status::{assess, of, received, seat};
-use crate::AdminService;
 use crate::census::Caller;
-use crate::status::Facts;
+use crate::census::Caller;
 use crate::status::health::Findings;
+use crate::status::{Facts, Tables};
+use crate::{AdminService, Administrator};
 
 type Cause = fn(&mut Facts<'_>);
 
@@ -238,4 +240,45 @@ async fn a_full_disk_names_its_largest_consumer() {
         assert_eq!(full.what.contains("delete objects"), total == 8000, "{full:?}");
     }
     world.finish().await;
+}
+
+#[tokio::test]
+async fn an_unreadable_table_neither_hides_nor_invents_problems() {
+    type Read = fn(&View) -> Tables;
+    let reads: [Read; 2] = [
+        |view| Tables {
+            nodes: Err(Error::Internal("a bad block".to_owned())),
+            ..Tables::read(view)
+        },
+        |view| Tables {
+            backends: Err(Error::Internal("a bad block".to_owned())),
+            ..Tables::read(view)
+        },
+    ];
+    let world = World::new().await;
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    world
+        .local_status
+        .set_problem(Code::MemoryShort, Some("short".to_owned()));
+    let service = admin_service(&world);
+    for read in reads {
+        let (status, health) = Box::pin(service.assess_with(Caller::Operator, read)).await;
+        assert!(status.leader.is_some());
+        assert_eq!(health.survivable_backend_failures, None);
+        let findings = health.assessment.unwrap().findings;
+        let has = |code: Code| findings.iter().any(|found| found.code == code.name());
+        for code in [Code::CheckFailed, Code::MemoryShort, Code::KitMissing] {
+            assert!(has(code), "{code:?}: {findings:?}");
+        }
+        assert!(!has(Code::ObjectsUnreadable), "{findings:?}");
+    }
+    world.finish().await;
+}
+
+#[test]
+fn a_starting_node_names_its_codes() {
+    let admin = Administrator::default();
+    admin.set_startup_problems([Finding::new(Code::LinkDown, "no route").on_node("a")]);
+    let why = admin.service().unwrap_err().to_string();
+    assert!(why.contains("[node-starting]\na: no route [link-down]"), "{why}");
 }

@@ -4,12 +4,12 @@ use api_admin::port::ClusterStatus;
 use api_admin::proto::{Health, NodeLink};
 use node_common::findings::{Code, sentences};
 
-use super::{findings, survival};
+use super::{Form, findings, survival};
 use crate::show;
 use crate::table::{bytes, table, text};
 
 /// The notes that are printed beside their figures. All others precede the problems.
-const IN_PLACE: &[Code] = &[
+pub(super) const IN_PLACE: &[Code] = &[
     Code::QuorumInOneZone,
     Code::SingleReplica,
     Code::KeyDestructionPending,
@@ -27,7 +27,7 @@ pub(super) fn render(status: &ClusterStatus, health: Option<&Health>) -> String 
         None => show::status(status, ""),
     };
     let assessment = health.and_then(|health| health.assessment.as_ref());
-    body + &findings(status, assessment, IN_PLACE)
+    body + &findings(status, assessment, Form::Full)
 }
 
 fn headline(health: &Health) -> String {
@@ -106,7 +106,9 @@ fn spaces(health: &Health) -> String {
 
 fn details(health: &Health) -> String {
     let mut out = String::new();
-    if let Some(assessment) = &health.assessment {
+    if let Some(assessment) = &health.assessment
+        && !assessment.summary.is_empty()
+    {
         out += &format!("\n{}\n", assessment.summary.join("\n"));
     }
     for pending in &health.key_destructions {

@@ -18,8 +18,14 @@ use crate::{AdminError, FAILED, OutputFormat, UNAVAILABLE, output};
 struct Report {
     #[serde(flatten)]
     status: ClusterStatus,
-    /// `None` from a halted node, or one of an earlier release.
+    /// `None` from a node of an earlier release.
     health: Option<Health>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Short,
+    Full,
 }
 
 /// `own_problem` concerns the caller's certificate, which only this side knows.
@@ -94,19 +100,24 @@ fn survival(health: &Health) -> String {
     )
 }
 
-/// The end of both forms: the notes that are not `printed` yet, then the problems, on one line each.
-fn findings(status: &ClusterStatus, assessment: Option<&Assessment>, printed: &[Code]) -> String {
+/// The end of both forms: the notes that are not printed yet, then the problems, on one line each. The short form
+/// adds the remedy below the last problem of each code.
+fn findings(status: &ClusterStatus, assessment: Option<&Assessment>, form: Form) -> String {
     let problem = |node: Option<&str>, what: &str| format!("! {}: {what}", node.unwrap_or("cluster"));
     let mut notes = Vec::new();
     let mut problems = Vec::new();
     if let Some(assessment) = assessment {
-        for found in &assessment.findings {
+        for (index, found) in assessment.findings.iter().enumerate() {
             let text = format!("{} [{}]", found.what, found.code);
             if found.is_problem() {
                 problems.push(problem(found.node.as_deref(), &text));
+                let next = assessment.findings.get(index + 1);
+                if form == Form::Short && next.is_none_or(|next| next.code != found.code) {
+                    problems.push(format!("  {}", found.remedy));
+                }
             } else if let Some(node) = &found.node {
                 notes.push(format!("{node}: {text}"));
-            } else if printed.iter().all(|code| code.name() != found.code) {
+            } else if form == Form::Short || full::IN_PLACE.iter().all(|code| code.name() != found.code) {
                 notes.push(text);
             }
         }
@@ -174,12 +185,22 @@ mod tests {
             assert_eq!(report.exit_code(), exit_code);
             for text in [report.text(true), report.text(false)] {
                 assert!(text.starts_with("can survive 1 node failure or 1 backend failure now\n"));
-                assert!(text.ends_with(ending), "{text}");
+                let remedy = format!("\n  {}", code.remedy());
+                assert!(text.trim_end_matches(remedy.as_str()).ends_with(ending), "{text}");
                 for once in ["\nleader a,", "[kit-missing]", code.name()] {
                     assert_eq!(text.matches(once).count(), 1, "{text}");
                 }
             }
         }
+    }
+
+    #[test]
+    fn only_the_short_form_adds_one_remedy_per_code() {
+        let report = three_nodes(vec![finding(Code::ClockSkew, "late".to_owned()); 2]);
+        let remedy = Code::ClockSkew.remedy();
+        let lines = "! cluster: late [clock-skew]\n".repeat(2);
+        assert!(report.text(true).ends_with(&format!("{lines}  {remedy}")));
+        assert!(report.text(false).ends_with(lines.trim_end()));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use api_admin::port::{ClusterStatus, NodeStatus};
 use api_admin::proto::{Assessment, BackendSpace, Health};
 
-use super::{findings, survival};
+use super::{Form, findings, survival};
 use crate::show::{UNKNOWN, role};
 use crate::table::{bytes, table, text};
 
@@ -17,9 +17,12 @@ pub(super) fn render(status: &ClusterStatus, health: &Health, assessment: &Asses
         ),
     ];
     summary.extend_from_slice(&assessment.summary);
-    let mut sections = vec![summary.join("\n"), nodes(status, &health.spaces)];
+    let mut sections = vec![summary.join("\n")];
+    if !status.nodes.is_empty() {
+        sections.push(nodes(status, &health.spaces));
+    }
     sections.extend(other_backends(&status.nodes, &health.spaces));
-    sections.push(findings(status, Some(assessment), &[]));
+    sections.push(findings(status, Some(assessment), Form::Short));
     sections.join("\n\n")
 }
 

@@ -48,6 +48,32 @@ impl<'a> Findings<'a> {
         census: Result<Option<&Census>, Error>,
         changed_since_kit: Result<Option<Vec<&str>>, Error>,
     ) -> Self {
+        let mut findings = Self::start(service, view, facts);
+        // Without a leader there are no reports, and every other node would look lost.
+        if facts.leader().is_some() {
+            findings.check("redundancy", |findings| {
+                findings.redundancy(census?).map_err(fault)
+            });
+            findings.check("space", Self::space);
+            findings.check("free capacity", Self::capacity);
+        }
+        findings.links();
+        findings.locate_disks();
+        findings.check("machines", Self::machines);
+        findings.finish(changed_since_kit)
+    }
+
+    /// For an unreadable table of nodes or backends. Skips the checks that would take a missing row for a loss.
+    pub(super) fn without_tables(
+        service: &'a AdminService,
+        view: &'a View,
+        facts: &'a Facts<'a>,
+        changed_since_kit: Result<Option<Vec<&str>>, Error>,
+    ) -> Self {
+        Self::start(service, view, facts).finish(changed_since_kit)
+    }
+
+    fn start(service: &'a AdminService, view: &'a View, facts: &'a Facts<'a>) -> Self {
         let mut findings = Self {
             service,
             view,
@@ -64,30 +90,23 @@ impl<'a> Findings<'a> {
         findings.check("history", Self::history);
         findings.check("named keys", Self::key_destructions);
         findings.check("budget forecasts", Self::budget_forecasts);
-        // Without a leader there are no reports, and every other node would look lost.
-        if facts.leader().is_some() {
-            findings.check("redundancy", |findings| {
-                findings.redundancy(census?).map_err(fault)
-            });
-            findings.check("space", Self::space);
-            findings.check("free capacity", Self::capacity);
-        }
-        findings.links();
-        findings.locate_disks();
-        findings.jobs();
-        findings.check("machines", Self::machines);
-        findings.check("transfers", Self::transfers);
-        findings.check("access keys", Self::access_keys);
-        findings.check("quarantines", Self::quarantines);
-        findings.check("clocks", Self::clocks);
-        findings.check("erasure coding", Self::blocked_coding);
-        findings.check("policies", Self::policies);
-        findings.check("restorable span", Self::restorable);
-        findings.check("recovery kit", |findings| {
+        findings
+    }
+
+    fn finish(mut self, changed_since_kit: Result<Option<Vec<&str>>, Error>) -> Self {
+        self.jobs();
+        self.check("transfers", Self::transfers);
+        self.check("access keys", Self::access_keys);
+        self.check("quarantines", Self::quarantines);
+        self.check("clocks", Self::clocks);
+        self.check("erasure coding", Self::blocked_coding);
+        self.check("policies", Self::policies);
+        self.check("restorable span", Self::restorable);
+        self.check("recovery kit", |findings| {
             changed_since_kit.map(|changed| findings.recovery_kit(changed))
         });
-        findings.notes();
-        findings
+        self.notes();
+        self
     }
 
     /// Runs one check. If it fails, its findings so far stay, but its figures go, because they may be partial sums.

@@ -164,7 +164,7 @@ mod tests {
         let table: &[(Code, Cause)] = &[
             (Code::SingleReplica, |health| health.replication_factor = 1),
             (Code::QuorumInOneZone, |health| {
-                health.quorum_zone = Some("a".into())
+                health.quorum_zone = Some("a".into());
             }),
             (Code::KitMissing, |health| health.recovery_kit = "missing".into()),
             (Code::BudgetForecast, |health| {

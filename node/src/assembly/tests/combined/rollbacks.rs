@@ -80,6 +80,7 @@ fn await_problem(data: &Path, text: &str) {
     let code = sim::wait(Duration::from_secs(30), Duration::from_millis(200), || {
         status()
             .ok()
+            .filter(|(_, output)| output.contains("metadata-conflict"))
             .and_then(|(code, output)| output.contains(text).then_some(code))
     });
     assert!(
