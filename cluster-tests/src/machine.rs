@@ -151,6 +151,22 @@ impl Machine {
         .await
     }
 
+    /// Waits until `status` prints a finding with this code that contains `text`.
+    pub async fn until_finding(&self, code: &str, text: &str) {
+        let ending = format!("[{code}]");
+        wait::until(text, PATIENCE, || async {
+            let said = self.admin("status");
+            let is_listed = said
+                .out
+                .lines()
+                .any(|line| line.contains(text) && line.ends_with(&ending));
+            is_listed
+                .then_some(())
+                .ok_or(format!("{}{}", said.out, said.words))
+        })
+        .await;
+    }
+
     /// Waits until `status` prints `text`.
     pub async fn until_status(&self, text: &str) {
         wait::until(text, PATIENCE, || async {

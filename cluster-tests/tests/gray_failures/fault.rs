@@ -158,6 +158,16 @@ impl Fault {
         })
     }
 
+    /// The status code of its cause, where that is checked.
+    pub(crate) fn code(self) -> Option<&'static str> {
+        match self {
+            Self::HungDisk | Self::SlowDisk | Self::ReadOnlyDisk | Self::FailingDisk => Some("disk-faulty"),
+            Self::HungMetadataDisk | Self::SlowMetadataDisk => Some("data-dir-slow"),
+            Self::LongLinks => Some("link-slow"),
+            _ => None,
+        }
+    }
+
     pub(crate) async fn end(self, rig: &Rig) {
         signal(rig, "CONT");
         rig.router.mesh().heal();

@@ -83,7 +83,10 @@ async fn run_case(rig: &mut Rig, fault: Fault, page: &Page, rng: &mut Rng) -> St
     sleep_until(earliest_end).await;
     if let Some(cause) = fault.cause() {
         for machine in &rig.machines[..VICTIM] {
-            machine.until_status(cause).await;
+            match fault.code() {
+                Some(code) => machine.until_finding(code, cause).await,
+                None => machine.until_status(cause).await,
+            }
         }
     }
     (0..VICTIM).for_each(|node| crowd.set(node, Phase::Over));

@@ -125,6 +125,7 @@ fn postgres_without_data_dir_is_a_status_problem() {
     manager.until("READY=1");
     let (_, status, errors) = output(&["admin", "--config", &path, "status"]);
     assert!(status.contains("persistent volume"), "{status}{errors}");
+    assert!(status.contains("[data-dir-default]"), "{status}");
 }
 
 #[test]

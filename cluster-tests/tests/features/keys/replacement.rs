@@ -449,7 +449,9 @@ async fn slow_the_new_kit_restores_backups_from_before_and_after() {
         machine.serve();
         wait::until("the replacement of the restored keys", PATIENCE, || async {
             let status = machine.admin("status").out;
-            let is_done = status.contains("lost machine") && !status.contains("a key replacement");
+            let is_done = status.contains("[secret-exposed]")
+                && status.contains("lost machine")
+                && !status.contains("a key replacement");
             is_done.then_some(()).ok_or(status)
         })
         .await;

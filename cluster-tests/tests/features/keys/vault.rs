@@ -192,7 +192,8 @@ async fn a_token_that_cannot_be_renewed_is_reported_before_it_expires() {
     let mut cluster = prepare(1, &store, &vault.section(token.trim())).await;
     cluster.run_all().await;
     fill(&cluster.client(0)).await;
-    until_problem(cluster.node(0), "its Vault token expires in").await;
+    let code = until_problem(cluster.node(0), "its Vault token expires in").await;
+    assert_eq!(code, "master-key-source");
     cluster.assert_no_orphans().await;
 }
 

@@ -106,7 +106,9 @@ async fn a_write_can_require_two_zones() {
 
     third.process = None;
     s3.put("/bucket/new", "body").await.expect(503);
-    first.until_status("zones that min_zones requires").await;
+    first
+        .until_finding("spread-unmet", "zones that min_zones requires")
+        .await;
     read_all(&s3).await;
     require("min_zones", 1).expect(0);
     s3.put("/bucket/new", "body").await.expect(200);

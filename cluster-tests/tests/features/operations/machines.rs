@@ -116,7 +116,10 @@ async fn a_replacement_never_abandons_the_last_replica() {
     let mut successor = Machine::new("successor");
     successor.join(&first.invite("--replace node-2").await);
     first.until_status("a drain is stalled").await;
-    first.until_status("have no reachable replica").await;
+    first.until_finding("disk-replacing", "disk node-2").await;
+    first
+        .until_finding("objects-unreadable", "have no reachable replica")
+        .await;
     assert!(first.admin("backends lost").out.contains("no objects"));
 
     // The disk turns up, and is mounted in the place of the new one.

@@ -75,10 +75,17 @@ async fn expiring_certificates_and_a_pending_restart_are_reported() {
     fs::write(machine.path("etc/keys/ca.key"), "unusable").unwrap();
     machine.serve();
     machine
-        .until_status("this node's certificate expires within a day")
+        .until_finding(
+            "peer-certificate-expiring",
+            "this node's certificate expires within a day",
+        )
         .await;
-    machine.until_status("S3 listener expires within a day").await;
-    machine.until_status("cannot renew certificates").await;
+    machine
+        .until_finding("s3-certificate-expiring", "S3 listener expires within a day")
+        .await;
+    machine
+        .until_finding("ca-key-unusable", "cannot renew certificates")
+        .await;
 
     machine.configure(
         "  tls:\n    cert_file",
@@ -108,6 +115,8 @@ async fn a_disk_that_is_emptied_under_an_idle_node_is_reported() {
     let ([first, second], key) = grown().await;
     fill(&first.client(&key)).await;
     fs::rename(second.path("var/objects/.holdfast"), second.path("gone")).unwrap();
-    first.until_status("disks replace node-2").await;
+    first
+        .until_finding("backend-not-attached", "disks replace node-2")
+        .await;
     first.until_status("0 backend failures").await;
 }

@@ -66,7 +66,8 @@ async fn a_request_budget_is_used_up_and_not_exceeded() {
     let store = Store::s3("only").with("api_request_limit", 3_000);
     let cluster = cluster_with_one_object(&store, 100).await;
     use_up(&clients(&cluster), || requests(&store) >= 2_985).await;
-    until_problem(cluster.node(1), "has spent its monthly requests budget").await;
+    let code = until_problem(cluster.node(1), "has spent its monthly requests budget").await;
+    assert_eq!(code, "budget-spent");
     cluster.client(1).put("/bucket/other", "body").await.expect(507);
     cluster.client(2).delete("/bucket/key").await.expect(204);
     cluster.assert_no_orphans().await;
@@ -215,7 +216,8 @@ async fn a_node_that_starts_with_a_spent_budget_keeps_its_backend() {
     let store = store.with("egress_byte_limit", 50_000);
     restart(&mut cluster, &store).await;
     client.get("/bucket/key").await.expect(429);
-    until_problem(cluster.node(0), "what is left of the monthly egress budget").await;
+    let code = until_problem(cluster.node(0), "what is left of the monthly egress budget").await;
+    assert_eq!(code, "budget-too-low");
     let store = store.with("egress_byte_limit", 1);
     restart(&mut cluster, &store).await;
     client.put("/bucket/other", "body").await.expect(200);

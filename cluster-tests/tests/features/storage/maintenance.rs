@@ -100,7 +100,8 @@ async fn verify_finds_a_damaged_replica_and_a_cordon_shows_in_status() {
     .await;
 
     admin(&cluster, 0, "backends cordon first").expect(0);
-    until_problem(cluster.node(0), "first is cordoned").await;
+    let code = until_problem(cluster.node(0), "first is cordoned").await;
+    assert_eq!(code, "backend-cordoned");
     admin(&cluster, 0, "backends uncordon first").expect(0);
     admin(&cluster, 0, "status").expect(0);
     cluster.assert_no_orphans().await;
@@ -146,7 +147,8 @@ async fn uploads_are_limited_in_number_and_expire() {
     })
     .await;
     node.reload("replication: {factor: many}\n").await;
-    until_problem(&node, "reload was refused").await;
+    let code = until_problem(&node, "reload was refused").await;
+    assert_eq!(code, "reload-refused");
     node.assert_no_orphans().await;
 }
 

@@ -48,7 +48,8 @@ async fn the_systemd_configuration_starts_serves_and_reloads() {
     client.put("/default/testfile.txt", "test").await.expect(200);
     assert_eq!(client.list("default").await, ["testfile.txt"]);
     assert_eq!(client.get("/default/testfile.txt").await.text(), "test");
-    until_problem(&node, "holds objects under default/").await;
+    let code = until_problem(&node, "holds objects under default/").await;
+    assert_eq!(code, "unknown-objects");
 
     node.configure("requests_per_sec: 100", "requests_per_sec: 0.001");
     node.configure("burst: 200", "burst: 1");

@@ -10,17 +10,18 @@ use cluster_tests_provider::Fault;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Waits until `admin status` lists a problem that contains `text`.
-pub(crate) async fn until_problem(node: &Node, text: &str) {
+/// Waits until `admin status` lists a problem that contains `text`, and returns its code.
+pub(crate) async fn until_problem(node: &Node, text: &str) -> String {
     wait::until(text, TIMEOUT, || async {
         let status = admin_at(node.data_dir(), &["status"]);
-        let is_listed = status
+        let line = status
             .out
             .lines()
-            .any(|line| line.starts_with("! ") && line.contains(text));
-        is_listed.then_some(()).ok_or(format!("{status:?}"))
+            .find(|line| line.starts_with("! ") && line.contains(text));
+        let code = line.and_then(|line| line.strip_suffix(']')?.rsplit('[').next());
+        code.map(str::to_owned).ok_or(format!("{status:?}"))
     })
-    .await;
+    .await
 }
 
 /// A node that has probed its backends and stored `/bucket/first`.

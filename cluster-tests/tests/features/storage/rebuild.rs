@@ -219,11 +219,10 @@ async fn three_wiped_nodes_come_back_from_backends_and_master_key_and_grow_to_th
             assert!(refused.expect(503).text().contains("read-only"));
         }
     }
+    let status = admin(&cluster, &["status"]).expect(1).out;
     assert!(
-        admin(&cluster, &["status"])
-            .expect(1)
-            .out
-            .contains("rebuild accept")
+        status.contains("rebuild accept") && status.contains("[rebuild-pending]"),
+        "{status}"
     );
     for too_early in [&["quarantine", "end", "1", "--yes"][..], &["rebuild", "forget"]] {
         assert!(

@@ -6,6 +6,7 @@ use api_admin::proto::{
     ClassChange, ClassList, ListClassesRequest, ListShardsRequest, PreviewTransitionsRequest,
 };
 use api_s3::documents::DAY_MILLIS;
+use node_common::findings::Code;
 use node_planner::repair::Hold;
 use node_storage::jobs::JobId;
 use node_storage::node_report::About;
@@ -15,6 +16,7 @@ use raft_types::commands::MarkSuspect;
 use raft_types::current::Command;
 use raft_types::records::{BackendState, StorageClass};
 
+use super::findings::shows;
 use super::status::received;
 use super::users::request;
 use super::{admin_service, file};
@@ -199,6 +201,7 @@ async fn status_reports_a_full_class() {
     let (status, _) = admin_service(&world).assess().await.unwrap();
     let problems = format!("{:?}", status.problems);
     assert!(problems.contains("storage class STANDARD"), "{problems}");
+    assert!(shows(&world, Code::ClassFull).await);
     world.finish().await;
 }
 

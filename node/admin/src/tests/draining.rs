@@ -4,6 +4,7 @@ use api_admin::port::{Admin, BackendAction, ChangeBackend, Drain, Error, ListLos
 use api_s3::port::WriteConditions;
 use node_backend::fault::{Fault, When};
 use node_backend::{Backend, ErrorKind, KeyPrefix, ListRequest, Listing, Operation};
+use node_common::findings::Code;
 use node_planner::SealedEpochs;
 use node_storage::testing::{Fate, Options, TestBody, World, bytes, until};
 use raft_machine::invariants::violations;
@@ -13,6 +14,7 @@ use raft_types::current::{Command, Outcome};
 use raft_types::records::BackendState;
 
 use super::admin_service;
+use super::findings::shows;
 
 const IDENTITY: &str = ".holdfast/identity";
 
@@ -334,6 +336,7 @@ async fn c7_a_dead_backend_is_given_up_with_a_list_of_what_is_lost() {
     assert_eq!(lost(&world, None).await, ["b"]);
     let problems = admin_service(&world).status().await.unwrap().problems;
     assert!(problems.iter().any(|problem| problem.what.contains("lost")));
+    assert!(shows(&world, Code::ObjectsLost).await);
     assert!(world.get("a").await.unwrap() == bytes(1, 100));
     let unreadable = world.get("b").await;
     assert!(
@@ -467,6 +470,7 @@ async fn an_object_is_listed_as_lost_while_all_its_copies_are_suspect() {
         });
         assert_eq!(world.metadata.execute(suspect).await.unwrap(), Outcome::Done);
         assert!(is_told(&world, "missing or damaged").await);
+        assert!(shows(&world, Code::ReplicasDamaged).await);
     }
     assert_eq!(lost(&world, None).await, ["k"]);
     world.shutdown().await;
@@ -478,6 +482,7 @@ async fn status_tells_of_a_write_that_got_too_few_copies() {
     world.take_down(1).await;
     world.put("k", &bytes(1, 100)).await.unwrap();
     assert!(is_told(&world, "under-replicated").await);
+    assert!(shows(&world, Code::RepairPending).await);
     world.shutdown().await;
 }
 
@@ -491,6 +496,7 @@ async fn status_tells_when_fewer_backends_stay_than_objects_should_have_copies()
         change(&world, action).await.unwrap();
     }
     assert!(is_told(&world, "replication.factor is 2").await);
+    assert!(shows(&world, Code::TooFewBackends).await);
     world.change_policy(|policy| policy.replication.factor = 1);
     assert!(!is_told(&world, "under-replicated").await);
     world.shutdown().await;

@@ -5,11 +5,13 @@ use std::time::Duration;
 use api_admin::port::Error;
 use node_common::ScrubMode;
 use node_common::findings::{Code, Finding};
+use node_planner::repair::{Hold, Obstacle};
 use node_storage::jobs::JobId;
 use node_storage::node_report::{About, Drift, JobReport};
 use node_storage::testing::{Options, TestBody, World, bytes};
 use raft::View;
 use raft_machine::queries;
+use raft_types::records::BackendState;
 
 use super::admin_service;
 use super::status::{assess, of, received, seat};
@@ -34,6 +36,14 @@ fn failing(job: JobId) -> JobReport {
     }
 }
 
+fn held_repair(reason: String) -> JobReport {
+    JobReport {
+        job: JobId::Replicate.name().to_owned(),
+        held: [(reason, 1)].into(),
+        ..JobReport::default()
+    }
+}
+
 async fn facts_of<'a>(world: &'a World, service: &AdminService) -> Facts<'a> {
     let overview = service.settled_overview().await;
     let view = world.metadata.local();
@@ -54,7 +64,7 @@ async fn facts_of<'a>(world: &'a World, service: &AdminService) -> Facts<'a> {
 }
 
 /// Whether the status has the code. Also checks that it counts as a problem only if it is one.
-async fn shows(world: &World, code: Code) -> bool {
+pub(super) async fn shows(world: &World, code: Code) -> bool {
     let (status, health) = admin_service(world).assess().await.unwrap();
     let findings = health.assessment.unwrap().findings;
     let Some(found) = findings.iter().find(|found| found.code == code.name()) else {
@@ -108,6 +118,17 @@ async fn cluster_checks_follow_the_reports() {
         (Code::JobFailing, |facts| {
             facts.own.1.jobs.push(failing(JobId::Scrub));
         }),
+        (Code::DrainStalled, |facts| {
+            facts.backends[0].1.state = BackendState::Draining;
+            facts.own.1.jobs.push(held_repair(Obstacle::NoTarget.to_string()));
+        }),
+        (Code::CodingBlocked, |facts| {
+            facts
+                .own
+                .1
+                .jobs
+                .push(held_repair(Hold::TooFewDomains.to_string()));
+        }),
         (Code::UpgradeUnfinalized, |facts| {
             facts.own.1.newest_level = facts.identity.feature_level.0 + 1;
         }),
@@ -128,8 +149,10 @@ async fn cluster_checks_follow_the_reports() {
             let view = world.metadata.local();
             let list = Findings::of(&service, &view, &facts, Ok(None), Ok(None)).list;
             assert_eq!(list.iter().any(|found| found.code == code), has_cause, "{code:?}");
+            assert!(list.iter().any(|found| found.code == Code::ReplicasUncounted));
         }
     }
+    assert!(!shows(&world, Code::ReplicasUncounted).await);
     world.finish().await;
 }
 
@@ -281,4 +304,18 @@ fn a_starting_node_names_its_codes() {
     admin.set_startup_problems([Finding::new(Code::LinkDown, "no route").on_node("a")]);
     let why = admin.service().unwrap_err().to_string();
     assert!(why.contains("[node-starting]\na: no route [link-down]"), "{why}");
+}
+
+#[tokio::test]
+async fn a_full_quota_clears_when_it_is_raised() {
+    let world = World::new().await;
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    for (version, quota) in [(10, 100), (11, 1 << 30)] {
+        world
+            .attached
+            .quotas()
+            .adopt(version, [("memory-1".parse().unwrap(), quota)].into());
+        assert_eq!(shows(&world, Code::QuotaFull).await, quota == 100);
+    }
+    world.finish().await;
 }

@@ -5,10 +5,12 @@ use std::time::Duration;
 use api_admin::port::{Admin, ControlJob, Error, Job, JobAction};
 use node_backend::fault::{Fault, When};
 use node_backend::{ErrorKind, Operation};
+use node_common::findings::Code;
 use node_storage::jobs::{JobTimes, Jobs};
 use node_storage::testing::{Options, World, bytes, until};
 
 use super::admin_service;
+use super::findings::shows;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -62,6 +64,7 @@ async fn garbage_says_at_each_step_why_it_waits() {
 
     control(&world, "collect", JobAction::Pause).await.unwrap();
     assert_held(&world, "collect: paused, asked for by ann").await;
+    assert!(shows(&world, Code::JobPaused).await);
     let problems = admin_service(&world).status().await.unwrap().problems;
     assert!(
         problems
@@ -77,6 +80,7 @@ async fn garbage_says_at_each_step_why_it_waits() {
         Err(Error::NotFound(_))
     ));
     control(&world, "collect", JobAction::Resume).await.unwrap();
+    assert!(!shows(&world, Code::JobPaused).await);
 
     let script = &world.backends[0].script;
     script.on(

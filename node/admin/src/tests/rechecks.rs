@@ -1,9 +1,11 @@
 //! Status while a disk is checked for lost replicas.
 
+use node_common::findings::Code;
 use node_storage::jobs::request_recheck;
 use node_storage::testing::{Options, World, bytes};
 
 use super::admin_service;
+use super::findings::shows;
 
 #[tokio::test]
 async fn status_does_not_count_on_a_disk_that_is_being_checked() {
@@ -19,5 +21,6 @@ async fn status_does_not_count_on_a_disk_that_is_being_checked() {
     assert_eq!(health.survivable_backend_failures, Some(0));
     assert_eq!((health.under_replicated_blobs, health.unreadable_blobs), (0, 0));
     assert!(format!("{:?}", status.problems).contains("may have lost replicas"));
+    assert!(shows(&world, Code::DiskRechecking).await);
     world.finish().await;
 }

@@ -86,7 +86,9 @@ async fn forced_promotion_shows_the_last_report_as_text() {
     assert_eq!(missing.version_count, 3);
     assert_eq!(missing.users, [r"ann\n\u{1b}[2J"]);
     let problem = problems(&world.gateway, &world.metadata.local()).unwrap();
-    assert!(problem.unwrap().what.contains("no rule"));
+    let problem = problem.unwrap();
+    assert!(problem.what.contains("no rule"));
+    assert_eq!(problem.code.name(), "replication-behind");
     world.finish().await;
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use raft::{Divergence, NodeOptions, Role};
 use raft_types::current::Table;
+use raft_types::status_code::Code;
 use tempfile::TempDir;
 
 use super::cluster::{Cluster, LIMIT, create, exists, soon};
@@ -72,10 +73,17 @@ impl Cluster {
         }
     }
 
-    pub(super) async fn until_found(&self, by: usize, about: usize, text: &str) {
+    /// Returns the code of the finding.
+    pub(super) async fn until_found(&self, by: usize, about: usize, text: &str) -> Code {
         let matches =
             |found: &raft::Finding| found.node == self.name(about).as_str() && found.what.contains(text);
-        until(text, || self.handle(by).findings().iter().any(matches)).await;
+        let mut found = None;
+        until(text, || {
+            found = self.handle(by).findings().into_iter().find(matches);
+            found.is_some()
+        })
+        .await;
+        found.unwrap().code
     }
 
     async fn until_fatal(&self, text: &str) {
@@ -119,7 +127,7 @@ async fn slow_a_rolled_back_voter_does_not_elect_a_lagging_one() {
     cluster.roll_back(2, &snapshot).await;
     cluster.rejoin(1);
     let returning = tokio::spawn(cluster.starting(2));
-    cluster.until_found(1, 2, "does not vote").await;
+    assert_eq!(cluster.until_found(1, 2, "does not vote").await, Code::CatchingUp);
     let abstains = [2, 3].map(|id| cluster.handle(1).abstains(raft_types::NodeId(id)));
     assert_eq!(abstains, [false, true]);
     assert!(cluster.handle(1).read().await.is_err());
@@ -155,7 +163,10 @@ async fn diverge(elections: usize) {
     drop(returning.await);
     drop(cluster.opened(0).await);
     let waiting = tokio::spawn(cluster.starting(0));
-    cluster.until_found(1, 0, "alone has acknowledged").await;
+    assert_eq!(
+        cluster.until_found(1, 0, "alone has acknowledged").await,
+        Code::OutOfService
+    );
     cluster.write(2, "newer").await;
     assert!(cluster.handle(1).unconfirmed_node().is_some());
 
@@ -255,7 +266,10 @@ async fn slow_a_single_node_finds_a_damaged_block_that_no_request_reads() {
     std::fs::write(&path, bytes).unwrap();
 
     cluster.start_alone(0, None).await;
-    cluster.until_found(0, 0, "run `holdfast restore`").await;
+    assert_eq!(
+        cluster.until_found(0, 0, "run `holdfast restore`").await,
+        Code::MetadataDamaged
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -267,7 +281,7 @@ async fn a_leader_that_accepts_no_connections_steps_down() {
     }
     cluster.write(1, "served").await;
     for asked in 0..3 {
-        cluster.until_found(asked, 1, "one way").await;
+        assert_eq!(cluster.until_found(asked, 1, "one way").await, Code::LinkDown);
         cluster.until_found(asked, 1, cluster.address(0)).await;
     }
     let ids = [0, 1, 2].map(|number| cluster.handle(number).identity().node);

@@ -306,10 +306,12 @@ fn full_targets_give_up_older_backups_and_then_garbage() {
         world.node().run_job(job);
     }
     assert!(is_incomplete(&world));
+    assert!(world.reports("backup-incomplete"));
 
     set_reserve(&mut world, "1MiB");
     world.settle();
     assert!(!is_incomplete(&world));
+    assert!(!world.reports("backup-incomplete"));
     world.offline("restore --dry-run").unwrap();
     world.check();
 }

@@ -83,6 +83,7 @@ fn a_jump_expires_nothing_until_it_is_confirmed() {
     }
     assert_eq!(kept(&world), [true; 3]);
     assert!(asks_for_confirmation(&world));
+    assert!(world.reports("expiry-clock-off"));
 
     assert_eq!(world.admin("cluster confirm-time --yes")["applied"], true);
     world.advance(DAY);

@@ -74,6 +74,7 @@ fn jobs_are_counted_and_resumed_one_by_one() {
             .to_string()
             .contains("held since a recovery")
     );
+    assert!(world.reports("jobs-held"));
     world.admin("jobs held --resume --yes");
     assert!(
         !world

@@ -275,4 +275,5 @@ fn status_names_a_dead_deny() {
     world.get("/team").ok();
     let status = crate::cli::captured::run(&world.admin_line("status")).unwrap_or_else(|output| output);
     assert!(status.contains("policy of bucket team: statement 1"), "{status}");
+    assert!(world.reports("policy-defective"));
 }

@@ -308,6 +308,13 @@ impl World {
         serde_json::from_str(&output).unwrap_or_default()
     }
 
+    /// Whether `status` has a finding with this code.
+    pub(super) fn reports(&mut self, code: &str) -> bool {
+        let status = self.admin("status");
+        let findings = status["health"]["assessment"]["findings"].as_array().unwrap();
+        findings.iter().any(|found| found["code"] == code)
+    }
+
     /// Runs a command at one node, which may be down.
     pub(super) fn try_admin_at(&mut self, index: usize, words: &str) -> Result<String, String> {
         self.note(&format!("admin at {index}: {words}"));

@@ -133,6 +133,7 @@ async fn panicked_task_is_named_and_stays_stopped() {
     assert!(steps.recv().await.is_none());
     let _other_step = next(&mut other_steps).await;
     assert!(problems(&status).contains("job scripted has panicked"));
+    assert_eq!(status.describe(0, 0).findings()[0].code.name(), "job-panicked");
     tasks.shutdown().await;
 }
 

@@ -151,6 +151,12 @@ async fn only_a_sent_write_that_can_fit_shortens_an_unprotected_window() {
     assert_eq!(step(&world).await.versions, 3);
     let problems = world.jobs.shared.own_report().about.problems;
     assert!(problems.concat().contains("protected history"), "{problems:?}");
+    let findings = world.local_status.describe(0, 0).findings();
+    assert!(
+        findings
+            .iter()
+            .any(|found| found.code.name() == "history-blocks-writes")
+    );
 
     set_window(&world, false).await;
     served(&world, world.put("small", &bytes(0, 5_000)))
@@ -471,6 +477,12 @@ async fn repair_takes_garbage_at_once_and_only_announced_history() {
     assert!(world.attached.capacity.load().has_pressure());
     let problems = world.jobs.shared.own_report().about.problems.concat();
     assert!(problems.contains("will be shortened in 6h"), "{problems}");
+    let findings = world.local_status.describe(0, 0).findings();
+    assert!(
+        findings
+            .iter()
+            .any(|found| found.code.name() == "history-blocks-repair")
+    );
 
     world.delete("k").await.unwrap();
     job.skip_notice();

@@ -85,6 +85,7 @@ fn assert_loss_is_reported(world: &mut World) {
     world.assert_skipped(1, "gone", "original is missing");
     let status = world.admin("status").to_string();
     assert!(status.contains("has skipped 1 objects"), "{status}");
+    assert!(world.reports("transfer-incomplete"));
     let lost = world.admin("backends lost");
     assert_eq!(lost.as_array().unwrap().len(), 1, "{lost}");
     assert_eq!(lost[0]["key"], "gone");

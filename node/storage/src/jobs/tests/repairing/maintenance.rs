@@ -235,10 +235,11 @@ async fn scrubbing_reads_backends_in_parallel_and_reports_a_missed_period() {
     }
     for expected in [true, false] {
         until("the status", || async {
-            let problems = world.local_status.describe(0, 0).problems.join("; ");
-            (problems.contains("scrubber_period") == expected)
+            let findings = world.local_status.describe(0, 0).findings();
+            let late = findings.iter().find(|found| found.code.name() == "scrub-late");
+            (late.is_some_and(|found| found.what.contains("scrubber_period")) == expected)
                 .then_some(())
-                .ok_or(problems)
+                .ok_or(format!("{findings:?}"))
         })
         .await;
         // The problem must go before the next run.
