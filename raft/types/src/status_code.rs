@@ -115,7 +115,7 @@ catalogue! {
         => "Check that it runs, and that its peer port is open.";
     NodeStarting = "node-starting", Problem, after 0,
         "The queried node has not started yet."
-        => "Ask another node. Its log says what it waits for.";
+        => "See its log, or ask another node.";
     NodeSilent = "node-silent", Problem, after 0,
         "A reachable node sends no status."
         => "Wait for it to start, or see its log.";

@@ -20,7 +20,7 @@ use raft_machine::queries;
 use raft_types::records::{BackendRecord, BackendState, Identity, NodeRecord, VoteWish};
 use raft_types::{BackendId, NodeId};
 
-use crate::Administrator;
+use crate::administrator::Administrator;
 use crate::census::Caller;
 use crate::service::{AdminService, ReceivedReport, by_node, fault, is_recent};
 
