@@ -143,10 +143,10 @@ impl Caller {
     }
 
     /// IAM tools hold an admin's key, and expect the role in AssumeRole to narrow it. Holdfast ignores that role, so
-    /// such a session gets an admin's exemption from policies only through a session policy.
+    /// such a session gets an admin's rights only through a session policy.
     #[doc(hidden)]
     #[must_use]
-    pub fn lacks_admin_exemption(&self) -> bool {
+    pub fn lacks_admin_rights(&self) -> bool {
         self.session.as_ref().is_some_and(|session| {
             (self.is_at_iam_node || session.is_from_iam_node)
                 && session.policy.is_none()

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from botocore.exceptions import ClientError
-from cluster import Key, error_code, unique
+from cluster import Cluster, Key, error_code, unique
 from issuers import Vault
 from processes import missing, program, succeed
 
@@ -121,6 +121,18 @@ def test_session_needs_a_policy_to_configure_any_bucket(cluster, admin, bucket):
     assert error_code(plain.delete_bucket_policy, Bucket=bucket) == "AccessDenied"
     named = cluster.sts(admin).assume_role(Policy=allow(bucket, "s3:DeleteBucketPolicy"))
     cluster.s3(Key.issued(named)).delete_bucket_policy(Bucket=bucket)
+
+
+def test_session_needs_a_policy_to_lift_an_admins_block(cluster: Cluster) -> None:
+    owner = cluster.user(unique("chief"), "--role=admin", "--create-buckets")
+    bucket = unique("blocked")
+    cluster.s3(owner).create_bucket(Bucket=bucket)
+    cluster.admin("buckets", "block-public-access", bucket)
+    plain = cluster.s3(Key.issued(cluster.sts(owner).assume_role()))
+    assert error_code(plain.delete_public_access_block, Bucket=bucket) == "AccessDenied"
+    assert error_code(plain.delete_bucket, Bucket=bucket) == "AccessDenied"
+    named = cluster.sts(owner).assume_role(Policy=allow(bucket, "s3:PutBucketPublicAccessBlock"))
+    cluster.s3(Key.issued(named)).delete_public_access_block(Bucket=bucket)
 
 
 def test_terraform_converges_and_destroys(cluster, iam, bucket, environment, tmp_path):

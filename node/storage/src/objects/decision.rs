@@ -106,10 +106,16 @@ pub(super) fn block_in_force(users: &dyn AccessPolicy, documents: &BucketDocumen
 }
 
 pub(super) fn is_admin(users: &dyn AccessPolicy, caller: &Caller) -> bool {
-    caller.grant_ids().any(|id| is_admin_grant(users, id))
+    caller.grant_ids().any(|id| is_admin_grant(users, caller, id))
 }
 
-fn is_admin_grant(users: &dyn AccessPolicy, grant: &str) -> bool {
+/// The check behind every right that only an admin has.
+fn is_admin_grant(users: &dyn AccessPolicy, caller: &Caller, grant: &str) -> bool {
+    users.is_operator(grant) || has_admin_role(users, grant) && !caller.lacks_admin_rights()
+}
+
+/// For the audit log. Rights follow [`is_admin`].
+pub(super) fn has_admin_role(users: &dyn AccessPolicy, grant: &str) -> bool {
     users.is_operator(grant) || users.role(grant) == Some(AdminRole::Admin)
 }
 
@@ -432,9 +438,7 @@ impl Decision<'_> {
         );
         self.users.is_operator(grant)
             || self.guarded.is_replication && self.user() == Some(SITE_USER)
-            || self.permission.is_on_configuration()
-                && is_admin_grant(self.users, grant)
-                && !self.caller.lacks_admin_exemption()
+            || self.permission.is_on_configuration() && is_admin_grant(self.users, self.caller, grant)
             || is_on_policy && self.is_owner(grant)
     }
 
@@ -454,7 +458,7 @@ impl Decision<'_> {
 
     pub(super) fn is_allowed_as_member(&self, grant: &str) -> bool {
         if self.permission == Permission::ReadHistory {
-            return is_admin_grant(self.users, grant) || self.is_unrestricted_owner(grant);
+            return is_admin_grant(self.users, self.caller, grant) || self.is_unrestricted_owner(grant);
         }
         match self.permission.audience() {
             Audience::Owners => self.is_owner(grant),

@@ -233,7 +233,8 @@ impl AccessPolicy for SessionAccess {
 
     fn role(&self, access_key: &str) -> Option<AdminRole> {
         // With the role, a narrowed session could create an unlimited key.
-        if self.is_own(access_key) && self.caller.session_policy().is_some() {
+        let is_narrowed = self.caller.session_policy().is_some() || self.caller.lacks_admin_rights();
+        if self.is_own(access_key) && is_narrowed {
             return None;
         }
         self.ids(access_key).filter_map(|id| self.parent.role(id)).max()
