@@ -93,6 +93,8 @@ def test_share_and_remove(ui, s3, bucket, cluster):
     assert error_code(guest.put_object, Bucket=bucket, Key="other") == "AccessDenied"
     for _ in range(2):
         ui.act("Remove", "Statement removed", within=ui.row(user), fields={})
+        ui.sees("access through other statements")
+        ui.shown_values()
     assert error_code(s3.get_bucket_policy, Bucket=bucket) == "NoSuchBucketPolicy"
 
 

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_admin::port::Error;
 use api_s3::documents::Permission;
 use node_cluster::warnings;
+use node_identity::grants::key_status;
 use node_storage::objects::{AccessPolicy, AccessSource, CreateBuckets, Reach, UsableBucket};
 use raft::View;
 use raft_machine::{queries, teams};
@@ -51,12 +52,41 @@ impl AdminService {
             let new = AccessState::read(&gateway, &agreement, tables)?;
             compare(&old, &new, &changed)
         });
-        warnings::add(Box::pin(compared).await.unwrap_or_else(|error| {
-            vec![format!(
-                "the change was made, but the remaining access is unknown: {error}; {SEE_USER}"
-            )]
-        }));
+        warnings::add(Box::pin(compared).await.unwrap_or_else(|error| unknown(&error)));
     }
+
+    /// Follows the deletion or disabling of a key, which leaves the user's rights as they are.
+    pub(crate) async fn warn_of_remaining_keys(&self, user: String) {
+        let gateway = self.gateway.clone();
+        let agreement = self.agreement.clone();
+        let found =
+            self.query(move |tables| key_warnings(&AccessState::read(&gateway, &agreement, tables)?, &user));
+        warnings::add(Box::pin(found).await.unwrap_or_else(|error| unknown(&error)));
+    }
+}
+
+fn unknown(error: &Error) -> Vec<String> {
+    vec![format!(
+        "the change was made, but the remaining access is unknown: {error}; {SEE_USER}"
+    )]
+}
+
+fn key_warnings(state: &AccessState<'_>, name: &str) -> Result<Vec<String>, Error> {
+    let mut warnings = Vec::new();
+    let users = queries::users(state.tables).map_err(fault)?;
+    if let Some((_, user)) = users.iter().find(|(found, _)| found.as_str() == name) {
+        let active = user.keys.iter().filter(|key| key_status(user, key) == "active");
+        let ids = Vec::from_iter(active.map(|key| key.id.clone()));
+        if !ids.is_empty() {
+            warnings.push(format!(
+                "user {name} keeps access through other keys: {}; to end it, run `holdfast admin access users disable {name}`",
+                short_list(&ids),
+            ));
+        }
+    }
+    let holder = state.holders.iter().find(|holder| holder.is_user(name));
+    warnings.extend(holder.and_then(|holder| service_account_warning(state, holder)));
+    Ok(warnings)
 }
 
 fn compare(old: &AccessState<'_>, new: &AccessState<'_>, changed: &Changed) -> Result<Vec<String>, Error> {

@@ -5,8 +5,8 @@ use api_admin::proto::teams_server::Teams;
 use api_admin::proto::tenants_server::Tenants;
 use api_admin::proto::users_server::Users;
 use api_admin::proto::{
-    AccessList, BucketNames, BucketOwner, DeleteUserRequest, EntityChange, EntityGrant, ImportUserRequest,
-    ListAccessRequest, UserChange,
+    AccessList, BucketNames, BucketOwner, CreateAccessKeyRequest, DeleteAccessKeyRequest, DeleteUserRequest,
+    EntityChange, EntityGrant, ImportUserRequest, ListAccessRequest, UpdateAccessKeyRequest, UserChange,
 };
 use node_cluster::warnings::collect;
 use serde_json::json;
@@ -174,4 +174,31 @@ async fn service_accounts_are_named_with_their_parent() {
     ] {
         assert!(warned.contains("users disable LAPTOP"), "{warned}");
     }
+}
+
+#[tokio::test]
+async fn ending_a_key_names_the_active_ones() {
+    let (_world, admin) = cluster().await;
+    admin.create_user(request(ann_with(&["bucket"]))).await.unwrap();
+    let mut ids = Vec::new();
+    for _ in 0..2 {
+        let create = CreateAccessKeyRequest {
+            user: "ann".to_owned(),
+            ..CreateAccessKeyRequest::default()
+        };
+        let key = admin.create_access_key(request(create)).await.unwrap();
+        ids.push(key.get_ref().access_key_id.clone());
+    }
+    let disable = UpdateAccessKeyRequest {
+        id: ids[0].clone(),
+        disabled: true,
+    };
+    let delete = |id: &str| request(DeleteAccessKeyRequest { id: id.to_owned() });
+    for warned in [
+        warnings_of(admin.update_access_key(request(disable))).await,
+        warnings_of(admin.delete_access_key(delete(&ids[0]))).await,
+    ] {
+        assert!(warned.contains(&ids[1]) && !warned.contains(&ids[0]), "{warned}");
+    }
+    assert_eq!(warnings_of(admin.delete_access_key(delete(&ids[1]))).await, "");
 }

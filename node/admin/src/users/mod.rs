@@ -206,6 +206,9 @@ impl Users for Administrator {
         });
         let key = key.await?;
         audit!(INFO, "admin.access_key_update", %admin, user = key.user, access_key = id, disabled, "admin changed an access key");
+        if disabled {
+            self.service()?.warn_of_remaining_keys(key.user.clone()).await;
+        }
         Ok(Response::new(key))
     }
 
@@ -262,6 +265,7 @@ impl Users for Administrator {
         });
         let key = key.await?;
         audit!(INFO, "admin.access_key_delete", %admin, user = key.user, access_key = id, "admin deleted an access key");
+        self.service()?.warn_of_remaining_keys(key.user.clone()).await;
         Ok(Response::new(key))
     }
 }

@@ -4,6 +4,7 @@ use api_s3::documents::{MAX_POLICY_BYTES, Permission, Policy};
 use api_s3::port::{BucketName, BucketSettings};
 use maud::{Markup, html};
 use node_admin::service::fault;
+use node_cluster::warnings;
 use node_common::human::printable;
 use node_identity::grants::people;
 use serde_json::Value;
@@ -20,6 +21,8 @@ use crate::html::{
 use crate::problem::Problem;
 
 const PREFIX_HINT: &str = "End a folder with a slash, as in photos/. Empty means the whole bucket.";
+const OTHER_SOURCES: &str = "access through other statements, ownership, membership, grants, attached policies or ACLs \
+    is unchanged; an operator can list it with `holdfast admin buckets show BUCKET`";
 const PRIVATE: &str = "Public statements are removed, and public ACLs of the bucket and its objects are ignored. Other statements stay.";
 
 pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
@@ -163,11 +166,22 @@ pub(super) async fn save(context: &ConsoleContext<'_>, bucket: &BucketName) -> R
         .save(context, bucket, &stored, text.to_owned())
         .await
         .map_err(without_relative_position)?;
+    warnings::add(remaining_access(&stored, text));
     Ok(Done::message(if text.is_empty() {
         "Policy deleted."
     } else {
         "Policy saved."
     }))
+}
+
+/// The warning for an edit that removes or changes an Allow. It names no holder, because a tenant may not list access.
+fn remaining_access(old: &str, new: &str) -> Option<String> {
+    let old = Statements::parse(old).ok()?.list;
+    let new = Statements::parse(new).ok()?.list;
+    let drops_allow = old
+        .iter()
+        .any(|statement| statement["Effect"] == "Allow" && !new.contains(statement));
+    drops_allow.then(|| OTHER_SOURCES.to_owned())
 }
 
 /// Within `Statement` the parser counts lines from that element, which would point at the wrong line of the editor.
@@ -235,9 +249,10 @@ pub(super) async fn remove(context: &ConsoleContext<'_>, bucket: &BucketName) ->
         ));
     }
     statements.list.remove(index);
-    POLICY
-        .save(context, bucket, &stored, statements.into_text())
-        .await?;
+    let text = statements.into_text();
+    let warning = remaining_access(&stored, &text);
+    POLICY.save(context, bucket, &stored, text).await?;
+    warnings::add(warning);
     Ok(Done::message("Statement removed."))
 }
 
@@ -265,4 +280,19 @@ pub(super) async fn make_private(context: &ConsoleContext<'_>, bucket: &BucketNa
         .save(context, bucket, BLOCK.text(&settings), block.document())
         .await?;
     Ok(Done::message("The bucket is private."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::remaining_access;
+
+    #[test]
+    fn only_a_dropped_allow_warns() {
+        let allow = r#"{"Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::b/*"}]}"#;
+        assert!(remaining_access(allow, "").is_some());
+        assert!(remaining_access(allow, &allow.replace("b/*", "b/docs/*")).is_some());
+        assert_eq!(remaining_access(allow, allow), None);
+        assert_eq!(remaining_access("", allow), None);
+        assert_eq!(remaining_access(&allow.replace("Allow", "Deny"), ""), None);
+    }
 }
