@@ -40,7 +40,7 @@ impl AdminService {
                 all,
                 oidc: settings.oidc.clone(),
                 revision: teams::revision(tables).map_err(fault)?,
-                has_level_9: queries::has_feature(tables, Feature::ClientCompatibility).map_err(fault)?,
+                has_level_9: raft_machine::pair::accepts_level_9(tables).map_err(fault)?,
             })
         });
         state.await

@@ -1,13 +1,13 @@
 //! Queries over the site pair. See [`raft_types::pair`].
 
-use raft_types::BucketId;
-use raft_types::current::Table;
+use raft_types::current::{Feature, Table};
 use raft_types::keys::KeyRange;
 use raft_types::pair::catalog::{MirroredKey, MirroredRecord};
 use raft_types::pair::removals::{Removal, UnsentRemovalKey};
 use raft_types::pair::{PairKey, PairRecord};
 use raft_types::replication::SiteKey;
 use raft_types::rules::InPair;
+use raft_types::{BucketId, ClusterId};
 
 use crate::fault::Fault;
 use crate::port::ReadTables;
@@ -23,6 +23,25 @@ pub fn covering(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<Pai
     match rows::get(tables, &SiteKey { bucket })? {
         Some(site) if site.is_covered() => get(tables),
         _ => Ok(None),
+    }
+}
+
+/// The name of the catalog row which records that a site has confirmed feature level 9. No entry has such a name.
+#[must_use]
+pub fn level_9_row(site: ClusterId) -> String {
+    format!("level-9/{site}")
+}
+
+/// Whether new policies and rules may use the syntax of feature level 9. A primary also needs the other site at that
+/// level: it could not send the entry otherwise, nor any later revocation in it.
+pub fn accepts_level_9(tables: &impl ReadTables) -> Result<bool, Fault> {
+    if !queries::has_feature(tables, Feature::ClientCompatibility)? {
+        return Ok(false);
+    }
+    let sending = get(tables)?.filter(|pair| pair.state.sends());
+    match sending.and_then(|pair| pair.peer) {
+        Some(peer) => Ok(entry_row(tables, level_9_row(peer.cluster))?.revision > 0),
+        None => Ok(true),
     }
 }
 

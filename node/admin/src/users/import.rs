@@ -237,7 +237,7 @@ impl AdminService {
                 users: managed.iter().map(|(name, _)| name.to_string()).collect(),
                 has_history: queries::has_feature(tables, Feature::History).map_err(fault)?,
                 has_teams: queries::has_feature(tables, Feature::Teams).map_err(fault)?,
-                has_level_9: queries::has_feature(tables, Feature::ClientCompatibility).map_err(fault)?,
+                has_level_9: raft_machine::pair::accepts_level_9(tables).map_err(fault)?,
                 has_level_6: queries::has_feature(tables, Feature::Tenants).map_err(fault)?,
             })
         });

@@ -58,6 +58,17 @@ impl Agreement {
     }
 }
 
+/// A policy from before a pairing must not block other changes of the settings.
+fn has_declared_policy(view: &View, bucket: &DeclaredBucket) -> Result<bool, Fault> {
+    let Some((id, _)) = queries::bucket_by_name(view, &bucket.name)? else {
+        return Ok(false);
+    };
+    let stored = queries::bucket_documents(view, id)?;
+    Ok(stored
+        .iter()
+        .any(|document| document.kind == DocumentKind::Policy && bucket.documents.contains(document)))
+}
+
 /// Without `users`, the policy is not checked.
 fn conflict(view: &View, bucket: &DeclaredBucket, users: Option<&Grants>) -> Result<Option<String>, Fault> {
     let policy = bucket
@@ -66,7 +77,8 @@ fn conflict(view: &View, bucket: &DeclaredBucket, users: Option<&Grants>) -> Res
         .find(|document| users.is_some() && document.kind == DocumentKind::Policy)
         .and_then(|document| Policy::parse(&document.text, bucket.name.as_str()).ok());
     if policy.as_ref().is_some_and(Policy::needs_level_9)
-        && !queries::has_feature(view, Feature::ClientCompatibility)?
+        && !raft_machine::pair::accepts_level_9(view)?
+        && !has_declared_policy(view, bucket)?
     {
         return Ok(Some(Policy::NEEDS_LEVEL_9.to_owned()));
     }

@@ -20,7 +20,7 @@ use raft_types::records::{
 };
 
 use super::authorize::Guarded;
-use super::decision::{Decision, is_admin};
+use super::decision::{Decision, has_admin_role, is_admin};
 use super::errors::{execute_failed, rejected, state_fault, unexpected};
 use super::gateway::Gateway;
 use super::translate;
@@ -161,6 +161,13 @@ pub(super) fn not_finalized() -> Error {
         ErrorCode::NotImplemented,
         "This feature is available once the operator runs `holdfast admin cluster upgrade finalize`.",
     )
+}
+
+async fn accepts_level_9(view: &RequestView) -> Result<bool, Error> {
+    let accepted = view.query((), |view, ()| {
+        raft_machine::pair::accepts_level_9(view.tables()).map_err(state_fault)
+    });
+    Ok(accepted.await?.1)
 }
 
 pub(super) fn blocked() -> Error {
@@ -319,7 +326,8 @@ impl Gateway {
 
     /// Logs a change of a bucket's configuration if an admin has made it.
     pub(super) fn audit_admin_change(&self, caller: &Caller, bucket: &BucketRecord, permission: Permission) {
-        if is_admin(&*self.policy(), caller) {
+        let users = self.policy();
+        if caller.grant_ids().any(|id| has_admin_role(&*users, id)) {
             audit!(INFO, "admin.bucket_configure", admin = %caller.user(), bucket = %bucket.name, owner = %bucket.owner, action = permission.name(), "admin changed the configuration of a bucket");
         }
     }
@@ -340,7 +348,7 @@ impl Gateway {
         }
         let users = self.policy();
         change.review(name, old.policy.as_ref(), policy, |user| users.has_user(user))?;
-        if policy.needs_level_9() && !has_feature(view, Feature::ClientCompatibility).await? {
+        if policy.needs_level_9() && !accepts_level_9(view).await? {
             return Err(Error::refused(ErrorCode::MalformedPolicy, Policy::NEEDS_LEVEL_9));
         }
         if policy.needs_level_8() && !has_feature(view, Feature::Teams).await? {

@@ -104,7 +104,7 @@ impl Gateway {
         let old = old.unwrap_or_default();
         let granted = self.targets.event_targets(&guarded.bucket.record);
         let has_fields = queries::has_feature(tables, Feature::EventDelivery).map_err(state_fault)?;
-        let has_names = queries::has_feature(tables, Feature::ClientCompatibility).map_err(state_fault)?;
+        let has_names = raft_machine::pair::accepts_level_9(tables).map_err(state_fault)?;
         for rule in &mut new.rules {
             self.require_on_prefix(caller, guarded, LISTS, &rule.prefix)?;
             if let Some(stored) = old.rules.iter().find(|stored| stored.has_effect_of(rule)) {

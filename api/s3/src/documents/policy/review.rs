@@ -13,7 +13,7 @@ impl Policy {
     pub const NEEDS_LEVEL_8: &'static str = "`ID`, `s3:Describe*` and the Arn operators require feature level 8; see `holdfast admin cluster upgrade`";
 
     #[doc(hidden)]
-    pub const NEEDS_LEVEL_9: &'static str = "an unknown action in an Allow requires feature level 9; remove it, or see `holdfast admin cluster upgrade`";
+    pub const NEEDS_LEVEL_9: &'static str = "an unknown action in an Allow requires feature level 9, at a paired site too; remove it, or see `holdfast admin cluster upgrade`";
 
     /// Checks a new policy.
     ///

@@ -38,6 +38,7 @@ pub(super) async fn sync(
     pair: &PairRecord,
     channel: &Channel,
 ) -> Result<Vec<String>, Error> {
+    Box::pin(levels::record_peer_level(service, pair, channel)).await?;
     let remote: RevisionRecord = call(channel, CatalogRequest::Revision).await?;
     let revisions = [pair.revision, revision(service).await?, remote.index];
     let last = service.last_catalog_sync.lock().clone();

@@ -28,6 +28,8 @@ async fn allow_unknown_action(node: &Node, kind: EntityKind, name: &str) -> Resu
 #[tokio::test]
 async fn new_syntax_waits_for_the_standbys_upgrade() {
     let (a, b) = Box::pin(sites("", "")).await;
+    assert!(a.sync().await.is_empty());
+    // The standby has confirmed level 9, and is then restored to an earlier release.
     b.is_earlier_release.store(true, Ordering::Relaxed);
     for kind in [EntityKind::Policy, EntityKind::Group, EntityKind::User] {
         allow_unknown_action(&a, kind, "app").await.unwrap();
@@ -67,9 +69,9 @@ async fn level_8_refuses_new_syntax_from_admins_and_sites() {
         .unwrap_err();
     assert!(refusal.to_string().contains("feature level 9"), "{refusal}");
 
+    allow_unknown_action(&a, EntityKind::Group, "team").await.unwrap();
     a.join(&b, PairState::Primary).await;
     b.join(&a, PairState::Standby).await;
-    allow_unknown_action(&a, EntityKind::Group, "team").await.unwrap();
     let rule = PutDocument {
         bucket: a.add_photos().await,
         kind: DocumentKind::Notification,
@@ -92,5 +94,26 @@ async fn level_8_refuses_new_syntax_from_admins_and_sites() {
         assert!(refusal.to_string().contains("level 9"), "{refusal}");
         assert_eq!(b.entry(name).await, None);
     }
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
+async fn primary_refuses_new_syntax_until_the_standby_confirms() {
+    let a = Box::pin(Node::new(1, "")).await;
+    let b = Box::pin(Node::new(2, "")).await;
+    b.is_earlier_release.store(true, Ordering::Relaxed);
+    a.join(&b, PairState::Primary).await;
+    b.join(&a, PairState::Standby).await;
+    a.sync().await;
+    let refusal = allow_unknown_action(&a, EntityKind::Group, "team")
+        .await
+        .unwrap_err();
+    assert!(refusal.to_string().contains("paired site"), "{refusal}");
+
+    b.is_earlier_release.store(false, Ordering::Relaxed);
+    a.sync().await;
+    allow_unknown_action(&a, EntityKind::Group, "team").await.unwrap();
+    a.sync().await;
+    assert!(b.entry("group/team").await.is_some());
     shut_down([a, b]).await;
 }
