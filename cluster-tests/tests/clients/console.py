@@ -210,6 +210,8 @@ def users(ui, browser):
     expect(ui.page.get_by_role("group", name="Access keys").locator("tbody tr")).to_have_count(2)
     ui.check()
     ui.act("Delete", "Access key deleted", fields={})
+    ui.sees("keeps access through other keys")
+    ui.shown_values()
     ui.act("Disable user", "User disabled", fields={})
     ui.act("Enable user", "User enabled")
     ui.act("Delete user", "User deleted", fields={})
