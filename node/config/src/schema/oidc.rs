@@ -37,9 +37,9 @@ section! {
         /// The scopes that the console requests in addition to `openid`.
         scopes: Option<Vec<String>> = key(Form::Texts);
         /// The URL of its key set. Defaults to the one in its discovery document.
-        jwks_url: Option<String> = key(Form::Text);
+        jwks_url: Option<String> = key(Form::Url);
         /// The URL at which the nodes reach it, if that is not `url`. Browsers are still sent to `url`.
-        internal_url: Option<String> = key(Form::Text);
+        internal_url: Option<String> = key(Form::Url);
         /// A PEM file with the CA of its certificate. Must exist on every node.
         ca_file: Option<PathBuf> = key(Form::Path);
         /// Reject its tokens, and end the sessions of its roles.
