@@ -1,95 +1,52 @@
 //! Background jobs: garbage collection, reclamation, sweeps, repair, epoch and session upkeep, and node reports.
 //!
-//! Each job implements `runner::Job` and is registered in [`Jobs::start`]; `node-planner` decides what is due.
+//! Each job implements `scheduling::runner::Job` and is registered in [`Jobs::start`]; `node-planner` decides what is due.
 //! A job may delete data only if a row or a fenced epoch permits it.
 //!
 //! Each job is a reconciler: it reads a view, performs due work in bounded steps, records the result with a command,
 //! and retries on its next pass. A crash between two steps only causes repeated work. A failure on one backend,
 //! epoch or row does not block the others.
 
-mod abandon;
-mod abort_stale_uploads;
-mod activate;
-mod ages;
-mod allowance;
-mod backdated;
-mod backup_hold;
-mod backup_outage;
-mod collect;
-mod compare_disks;
-mod control;
-mod convert;
-mod deletion;
+mod backends;
+mod clocks;
 mod deliver;
-mod discard;
-mod drain;
-mod fence_silent;
+mod encryption;
+mod garbage;
 mod history;
-mod keep_epochs;
-mod keep_expiry_clock;
-mod keep_keyring;
-mod keep_lock_clock;
-mod keep_session;
+mod integrity;
 mod lifecycle;
-mod local_status;
-mod named_keys;
 mod notify;
-mod per_backend;
-mod progress;
-mod prove_keys;
-mod provider_clocks;
-mod recheck_disks;
-mod recheck_requests;
-mod recovery_hold;
-mod relabel;
 mod repair;
 mod replicate_buckets;
-mod report;
-mod report_usage;
-mod retry_limits;
-mod rewind_clock;
-mod rewrap;
-mod rotate_masters;
-mod runner;
-mod schedule;
-mod scrub;
-mod shortage;
-mod skip_unreachable;
-mod status_registry;
-#[cfg(any(test, feature = "testing"))]
-mod steps;
-mod stuck;
-mod suspect;
-mod sweep;
-mod sweep_range;
+mod reporting;
+mod scheduling;
+mod sessions;
 #[cfg(test)]
 mod tests;
-mod tick;
 mod transfer;
-mod trim_feeds;
-mod watch_backends;
-mod watch_load;
 
-pub use abort_stale_uploads::{UPLOAD_EXPIRY, stale_uploads};
-pub use allowance::Allowance;
-pub use backup_hold::{Backups, RestoreFloor};
-pub use backup_outage::BackupOutage;
-pub use control::JobId;
+pub use encryption::named_keys::KEY_DESTRUCTION;
+pub use garbage::abort_stale_uploads::{UPLOAD_EXPIRY, stale_uploads};
+pub use garbage::backup_hold::{Backups, RestoreFloor};
+pub use garbage::backup_outage::BackupOutage;
 pub use history::due_history_changes;
+pub use integrity::recheck_requests::{is_rechecking, request_recheck};
+pub use integrity::scrub::scrubs_in_full;
 pub use lifecycle::{DueTransition, Expired, ExpiredItem, ExpiryScan};
-pub use local_status::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
-pub use named_keys::KEY_DESTRUCTION;
-pub use progress::Progress;
-pub use recheck_requests::{is_rechecking, request_recheck};
-pub use recovery_hold::{AfterRecovery, HELD_AFTER_RECOVERY, holds_drain, holds_sweep, holds_transfer};
 pub use repair::{DialWorker, RebalancePlan, RemoteWorkers, goals};
-pub use runner::{BackgroundTask, BackgroundTasks, StepError};
-pub use schedule::{Schedule, SteppedJob};
-pub use scrub::scrubs_in_full;
-pub(crate) use status_registry::JobStatusRegistry;
+pub use reporting::local_status::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
+pub(crate) use reporting::status_registry::JobStatusRegistry;
+pub use scheduling::allowance::Allowance;
+pub use scheduling::control::JobId;
+pub use scheduling::progress::Progress;
+pub use scheduling::recovery_hold::{
+    AfterRecovery, HELD_AFTER_RECOVERY, holds_drain, holds_sweep, holds_transfer,
+};
+pub use scheduling::runner::{BackgroundTask, BackgroundTasks, StepError};
+pub use scheduling::schedule::{Schedule, SteppedJob};
 #[cfg(any(test, feature = "testing"))]
-pub use steps::Steps;
-pub use tick::next_tick;
+pub use scheduling::steps::Steps;
+pub use scheduling::tick::next_tick;
 pub use transfer::{LOST_ORIGINAL, is_lost_original};
 
 use std::sync::Arc;
@@ -100,10 +57,10 @@ use raft_types::{ClusterId, Incarnation, MillisUtc};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use ages::EntryAges;
+use garbage::ages::EntryAges;
 use node_common::{Failure, UsageFlush};
-use status_registry::Pass;
-use stuck::Stuck;
+use reporting::status_registry::Pass;
+use scheduling::stuck::Stuck;
 
 use crate::keys::{BucketKeys, KeysError};
 use crate::metadata::Metadata;
@@ -262,7 +219,7 @@ impl JobError {
     }
 
     fn report(&self, job: &'static str) {
-        runner::count_failure(job);
+        scheduling::runner::count_failure(job);
         tracing::warn!(
             job,
             error = self as &dyn std::error::Error,
@@ -287,11 +244,11 @@ struct Shared {
     times: JobTimes,
     ages: Arc<EntryAges>,
     stuck: Arc<Stuck>,
-    shortage: Arc<shortage::Shortage>,
-    full_scans: Arc<backdated::FullScans>,
-    early_sweeps: Arc<sweep::EarlySweeps>,
+    shortage: Arc<garbage::shortage::Shortage>,
+    full_scans: Arc<garbage::backdated::FullScans>,
+    early_sweeps: Arc<garbage::sweep::EarlySweeps>,
     backups: Option<Arc<dyn Backups>>,
-    imports: Arc<backup_hold::ImportHistory>,
+    imports: Arc<garbage::backup_hold::ImportHistory>,
 }
 
 impl Shared {
@@ -336,68 +293,68 @@ impl Jobs {
         let (stop, stopped) = watch::channel(false);
         let (work_queue, incoming) = mpsc::channel(WAITING_STREAMS);
         let worker = repair::serve_leaders(shared.clone(), incoming, stopped.clone());
-        let worker = runner::supervise(
+        let worker = scheduling::runner::supervise(
             "repair-worker",
             Arc::clone(&shared.local_status),
             Box::pin(worker),
         );
-        let mut jobs = schedule::Registry::new(shared, stopped, schedule);
+        let mut jobs = scheduling::schedule::Registry::new(shared, stopped, schedule);
         jobs.tasks.spawn(worker);
 
         // Requests depend on these, so they run under every schedule.
-        jobs.spawn(activate::ActivateBackends);
-        jobs.spawn(compare_disks::CompareDisks::default());
-        jobs.spawn(recheck_disks::RecheckDisks::default());
-        jobs.spawn(discard::Discard {
+        jobs.spawn(backends::activate::ActivateBackends);
+        jobs.spawn(backends::compare_disks::CompareDisks::default());
+        jobs.spawn(integrity::recheck_disks::RecheckDisks::default());
+        jobs.spawn(garbage::discard::Discard {
             queue: discards,
             batch: Vec::new(),
         });
-        jobs.spawn(fence_silent::FenceSilent::default());
-        jobs.spawn(rewind_clock::RewindClusterTime::default());
-        jobs.spawn(keep_lock_clock::KeepLockClock);
-        jobs.spawn(keep_session::KeepSession(lost));
+        jobs.spawn(sessions::fence_silent::FenceSilent::default());
+        jobs.spawn(clocks::rewind_clock::RewindClusterTime::default());
+        jobs.spawn(clocks::keep_lock_clock::KeepLockClock);
+        jobs.spawn(sessions::keep_session::KeepSession(lost));
         jobs.spawn(notify::Notify::default());
-        jobs.spawn(named_keys::RenewShares::default());
-        jobs.spawn(prove_keys::ProveKeys::default());
-        jobs.spawn(skip_unreachable::SkipUnreachable::default());
-        jobs.spawn(suspect::MarkSuspects {
+        jobs.spawn(encryption::named_keys::RenewShares::default());
+        jobs.spawn(encryption::prove_keys::ProveKeys::default());
+        jobs.spawn(encryption::skip_unreachable::SkipUnreachable::default());
+        jobs.spawn(integrity::suspect::MarkSuspects {
             queue: suspicions,
             next: None,
         });
-        jobs.spawn(watch_backends::FollowHints::default());
-        jobs.spawn(watch_backends::ProbeBackends::default());
+        jobs.spawn(backends::watch_backends::FollowHints::default());
+        jobs.spawn(backends::watch_backends::ProbeBackends::default());
 
         if schedule == Schedule::SteppedWithPeers {
-            jobs.spawn(report::SendReports::default());
+            jobs.spawn(reporting::report::SendReports::default());
         }
-        jobs.add(|_| keep_expiry_clock::KeepExpiryClock::default());
-        jobs.add(|_| rotate_masters::FollowMasters::default());
-        jobs.add(|_| report::SendReports::default());
-        jobs.add(|_| rotate_masters::RotateMasters::default());
-        jobs.add(|_| abort_stale_uploads::AbortStaleUploads::default());
-        jobs.add(|_| collect::Reclaim);
-        jobs.add(|_| collect::Collect);
-        jobs.add(|_| convert::Convert::<true>::default());
-        jobs.add(|_| convert::Convert::<false>::default());
+        jobs.add(|_| clocks::keep_expiry_clock::KeepExpiryClock::default());
+        jobs.add(|_| encryption::rotate_masters::FollowMasters::default());
+        jobs.add(|_| reporting::report::SendReports::default());
+        jobs.add(|_| encryption::rotate_masters::RotateMasters::default());
+        jobs.add(|_| garbage::abort_stale_uploads::AbortStaleUploads::default());
+        jobs.add(|_| garbage::collect::Reclaim);
+        jobs.add(|_| garbage::collect::Collect);
+        jobs.add(|_| encryption::convert::Convert::<true>::default());
+        jobs.add(|_| encryption::convert::Convert::<false>::default());
         jobs.add(|_| deliver::Deliver::default());
-        jobs.add(|_| drain::Drain);
+        jobs.add(|_| backends::drain::Drain);
         jobs.add(|_| history::History::default());
-        jobs.add(|_| trim_feeds::TrimFeeds);
-        jobs.add(|_| keep_epochs::KeepEpochs);
-        jobs.add(|_| named_keys::DestroyKeys::default());
-        jobs.add(|_| keep_keyring::KeepKeyring);
+        jobs.add(|_| garbage::trim_feeds::TrimFeeds);
+        jobs.add(|_| sessions::keep_epochs::KeepEpochs);
+        jobs.add(|_| encryption::named_keys::DestroyKeys::default());
+        jobs.add(|_| encryption::keep_keyring::KeepKeyring);
         jobs.add(|_| lifecycle::Lifecycle::default());
         jobs.add(|with| repair::Rebalance::new(&with.shared, &with.claims, &with.stopped));
         jobs.add(|with| repair::Repair::new(&with.shared, &with.claims, &with.stopped));
         jobs.add(|with| repair::Walk::new(&with.shared, &with.claims, &with.stopped));
         jobs.add(|_| replicate_buckets::ReplicateBuckets::default());
-        jobs.add(|_| report_usage::ReportUsage {
+        jobs.add(|_| reporting::report_usage::ReportUsage {
             clients_flushed: raft_time::monotonic(),
             reached: Default::default(),
         });
-        jobs.add(|_| rewrap::Rewrap::new());
-        jobs.add(|_| scrub::Scrub::default());
-        jobs.add(|with| sweep::Sweep::new(&with.shared));
+        jobs.add(|_| encryption::rewrap::Rewrap::new());
+        jobs.add(|_| integrity::scrub::Scrub::default());
+        jobs.add(|with| garbage::sweep::Sweep::new(&with.shared));
         jobs.add(|_| transfer::Transfers::default());
         Self {
             tasks: jobs.tasks,

@@ -22,15 +22,15 @@ use raft_types::commands::ObjectChange;
 use raft_types::current::DocumentKind;
 use raft_types::replication::{PeerRequest, PeerResponse};
 
-use super::access::AccessPolicy;
-use super::body::ObjectBody;
-use super::configuration::DocumentCache;
-use super::granted::Access;
-use super::lock_clock::LockClock;
+use super::bucket::configuration::DocumentCache;
+use super::bucket::rule_cache::RuleCache;
 use super::memory::BodyBudget;
-use super::owners::Owners;
-use super::read::ObjectHandle;
-use super::rule_cache::RuleCache;
+use super::permissions::access::AccessPolicy;
+use super::permissions::granted::Access;
+use super::permissions::owners::Owners;
+use super::reads::body::ObjectBody;
+use super::reads::read::ObjectHandle;
+use super::writes::lock_clock::LockClock;
 use crate::keys::BucketKeys;
 use crate::metadata::{Barrier, Metadata, RequestView};
 use crate::replicas::{Backends, BlobReader, BlobWriter};
@@ -78,7 +78,7 @@ pub struct Gateway {
     pub targets: Arc<Targets>,
     /// Set once the admin service runs.
     #[doc(hidden)]
-    pub site_handler: Arc<OnceLock<Weak<dyn super::site_handler::SiteHandler>>>,
+    pub site_handler: Arc<OnceLock<Weak<dyn super::sites::site_handler::SiteHandler>>>,
     pub(super) owners: Arc<Owners>,
     pub(super) documents: Arc<DocumentCache>,
     pub(crate) rules: Arc<RuleCache>,
@@ -207,7 +207,7 @@ impl ObjectGateway for Gateway {
     ) -> Result<BucketList, Error> {
         let context = (self.clone(), caller, request);
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListBuckets)| {
-            super::standby::check_not_fenced(&*gateway.policy(), view.tables(), caller, None)?;
+            super::sites::standby::check_not_fenced(&*gateway.policy(), view.tables(), caller, None)?;
             gateway.do_list_buckets(view, caller, request)
         };
         Ok(view.query_on_disk(context, query).await?.1)

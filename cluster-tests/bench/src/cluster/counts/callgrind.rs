@@ -25,9 +25,9 @@ const CONNECTION_TASK: &str = "node_server::http::connection::serve::{{closure}}
 
 /// Tasks that execute most of an idle node's instructions. None of them calls another.
 const PERIODIC_TASKS: [&str; 3] = [
-    "node_storage::jobs::runner::run::{{closure}}",
+    "node_storage::jobs::scheduling::runner::run::{{closure}}",
     "node::assembly::gauges::Gauges::start::{{closure}}",
-    "node_storage::jobs::runner::BackgroundTasks::spawn::{{closure}}",
+    "node_storage::jobs::scheduling::runner::BackgroundTasks::spawn::{{closure}}",
 ];
 
 /// Turns off `rep movsb` and `rep stosb`, for which Callgrind counts an instruction per byte.

@@ -20,7 +20,7 @@ use raft_types::{BucketId, BucketName};
 use tokio::task::JoinSet;
 
 use self::worker::Worker;
-use super::runner::{Job, Scope, Turn};
+use super::scheduling::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, JobId, Shared, next_tick, now};
 use crate::objects::{DeliveryStatus, Gateway};
 

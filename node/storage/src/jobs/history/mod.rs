@@ -22,7 +22,7 @@ use raft_types::history::{HistoryChange, HistoryKey, MAX_SNAPSHOTS, Window};
 use due::Now;
 pub use due::due_history_changes;
 
-use super::runner::{Job, Scope, Turn};
+use super::scheduling::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, HELD_AFTER_RECOVERY, JobError, JobId, Pass, Shared, millis, next_tick};
 
 /// Turns of buckets between two checks for lack of space.

@@ -6,7 +6,7 @@ use node_common::human;
 use raft_machine::{Fault, history};
 use raft_types::BackendId;
 
-use crate::jobs::shortage::{SAMPLE, Unplaced};
+use crate::jobs::garbage::shortage::{SAMPLE, Unplaced};
 use crate::node_report::Demand;
 use crate::replicas::{BackendView, Cuts, Eviction, Need, Space, extend_cut, max_headroom};
 

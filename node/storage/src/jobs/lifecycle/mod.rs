@@ -20,7 +20,7 @@ pub(super) use baselines::Baselines;
 pub use scan::{Expired, ExpiredItem, ExpiryScan};
 pub use transition::DueTransition;
 
-use super::runner::{Job, Scope, Turn};
+use super::scheduling::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, JobId, Pass, Progress, Shared};
 use crate::jobs::next_tick;
 use crate::lock_time::LockClockLead;

@@ -22,7 +22,7 @@ use raft_types::records::EventCursor;
 use tokio::task::JoinHandle;
 
 use self::status::Failures;
-use super::runner::{Job, Scope, Turn};
+use super::scheduling::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, JobId, Shared};
 use crate::event_cursors::EventCursors;
 use crate::jobs::next_tick;

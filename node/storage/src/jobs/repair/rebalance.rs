@@ -24,7 +24,7 @@ use super::claims::Claims;
 use super::tiers::{Tier, tiers};
 use super::worker_pool::WorkerPool;
 use crate::jobs::next_tick;
-use crate::jobs::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, Scope, Turn};
 use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Progress, Shared};
 use crate::replicas::{BackendView, Backends};
 

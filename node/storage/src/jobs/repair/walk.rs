@@ -25,7 +25,7 @@ use super::safety_stop;
 use super::scan::{Scan, show_held};
 use super::worker_pool::WorkerPool;
 use crate::jobs::next_tick;
-use crate::jobs::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, Scope, Turn};
 use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Shared};
 
 /// Ticks between two savings of the cursor. A pass that is shorter writes nothing into the log.

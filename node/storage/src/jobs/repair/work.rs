@@ -14,7 +14,7 @@ use super::safety_stop::SafetyStop;
 use super::scan::{Scan, show_held};
 use super::worker_pool::WorkerPool;
 use crate::jobs::next_tick;
-use crate::jobs::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, Scope, Turn};
 use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Shared};
 
 /// From one pass to the next at least: while a backend is down every upload announces work.

@@ -18,7 +18,7 @@ use raft_types::replication::SiteRecord;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::runner::{Job, Scope, Turn};
+use super::scheduling::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, JobId, Shared, next_tick, now};
 use crate::replication::{BucketHold, Status, status};
 use worker::{State, TargetSlots, Worker};

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use raft_types::VersionId;
 
-use crate::jobs::retry_limits::{LONGEST_DELAY, next_delay};
+use crate::jobs::scheduling::retry_limits::{LONGEST_DELAY, next_delay};
 
 const FIRST_DELAY: Duration = Duration::from_secs(60);
 

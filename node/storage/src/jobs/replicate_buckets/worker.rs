@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 use super::JOB;
 use super::queue::{Queue, Task};
-use crate::jobs::retry_limits::{LAST_QUARTER, REFUSALS_PER_BACKOFF, affords_reread, next_delay};
+use crate::jobs::scheduling::retry_limits::{LAST_QUARTER, REFUSALS_PER_BACKOFF, affords_reread, next_delay};
 use crate::jobs::{Shared, next_tick};
 use crate::replicas::{Backends, StoragePolicy};
 use crate::replication::{Error, Link, Scope, Slots, wake_count};
@@ -477,7 +477,7 @@ async fn send(link: &Link, backends: &Backends, task: &Task, target: &Slots) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jobs::retry_limits::LONGEST_DELAY;
+    use crate::jobs::scheduling::retry_limits::LONGEST_DELAY;
     use crate::replication::wake_command;
     use crate::testing::World;
 

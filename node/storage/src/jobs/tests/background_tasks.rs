@@ -8,7 +8,7 @@ use raft_machine::RecoveryHold;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::jobs::runner::{self, Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{self, Job, Scope, Turn};
 use crate::jobs::{AfterRecovery, BackgroundTask, BackgroundTasks, JobError, LocalNodeStatus, StepError};
 use crate::testing::{Options, World};
 

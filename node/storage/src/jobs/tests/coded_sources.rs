@@ -18,7 +18,7 @@ use raft_types::{BackendName, BucketName, KeyVersion, ObjectKey, TransferId};
 
 use super::scanned_rows::rows_of_step;
 use super::transferring::OneStore;
-use crate::jobs::rewrap::{CHECK_INTERVAL, Rewrap};
+use crate::jobs::encryption::rewrap::{CHECK_INTERVAL, Rewrap};
 use crate::objects::{Source, StoredBody};
 use crate::pace::Throttle;
 use crate::testing::{Options, World, bytes, key_of};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_machine::queries;
 
 use super::scanned_rows::rows_of_step;
-use crate::jobs::keep_expiry_clock::KeepExpiryClock;
+use crate::jobs::clocks::keep_expiry_clock::KeepExpiryClock;
 use crate::testing::{Options, World, bytes};
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use crate::jobs::JobTimes;
 use crate::jobs::history::History;
-use crate::jobs::runner::{Job, Turn};
+use crate::jobs::scheduling::runner::{Job, Turn};
 use crate::node_report::{About, DiskSpace, SpaceDemand};
 use crate::objects::BodyBudget;
 use crate::testing::{Options, TestBody, World, bytes, hit_limit};

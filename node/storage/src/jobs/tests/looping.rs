@@ -12,8 +12,8 @@ use raft_types::records::ReplicaState;
 use raft_types::{BootNonce, Record};
 
 use super::running_job::RunningJob;
-use crate::jobs::keep_session::SessionLost;
-use crate::jobs::suspect::MarkSuspects;
+use crate::jobs::integrity::suspect::MarkSuspects;
+use crate::jobs::sessions::keep_session::SessionLost;
 use crate::jobs::{JobId, Jobs};
 use crate::replicas::Suspicion;
 use crate::testing::{Options, TestBody, World, bytes, until};

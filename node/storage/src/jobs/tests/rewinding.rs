@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::jobs::RestoreFloor;
-use crate::jobs::rewind_clock::RewindClusterTime;
-use crate::jobs::runner::{Job, Turn};
+use crate::jobs::clocks::rewind_clock::RewindClusterTime;
+use crate::jobs::scheduling::runner::{Job, Turn};
 use crate::testing::{World, bytes};
 
 /// Runs a step as if a rewind had been due for so many seconds. Returns cluster time.

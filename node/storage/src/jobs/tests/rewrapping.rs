@@ -9,7 +9,7 @@ use raft_types::current::{Command, Outcome};
 
 use super::scanned_rows::rows_of_step;
 use crate::jobs::JobId;
-use crate::jobs::rewrap::{CHECK_INTERVAL, Rewrap};
+use crate::jobs::encryption::rewrap::{CHECK_INTERVAL, Rewrap};
 use crate::testing::{World, bytes};
 
 async fn three_objects() -> World {

@@ -3,7 +3,7 @@
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::jobs::runner::{self, Job};
+use crate::jobs::scheduling::runner::{self, Job};
 use crate::testing::World;
 
 pub(super) struct RunningJob {

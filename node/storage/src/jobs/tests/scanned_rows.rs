@@ -10,8 +10,8 @@ use node_common::names;
 use tokio::sync::watch;
 
 use crate::jobs::JobError;
-use crate::jobs::runner::{Job, Turn};
-use crate::jobs::schedule::{Inputs, Registry, Schedule};
+use crate::jobs::scheduling::runner::{Job, Turn};
+use crate::jobs::scheduling::schedule::{Inputs, Registry, Schedule};
 use crate::testing::World;
 
 #[derive(Default)]

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use crate::jobs::retry_limits::{LONGEST_DELAY, next_delay};
+use crate::jobs::scheduling::retry_limits::{LONGEST_DELAY, next_delay};
 
 /// Bounds the memory. Further objects are tried in every run.
 const CAPACITY: usize = 16_384;

@@ -22,8 +22,8 @@ use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 
-use super::progress::waited_since;
-use super::runner::{Job, Scope, Turn};
+use super::scheduling::progress::waited_since;
+use super::scheduling::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, JobId, Shared, millis};
 use crate::jobs::next_tick;
 pub use original_check::{LOST_ORIGINAL, is_lost_original};

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::failed_keys::{FailedKeys, PhaseKey};
 use super::run::{POLL, Run, object_key};
-use crate::jobs::retry_limits::{LAST_QUARTER, REFUSALS_PER_BACKOFF, affords_reread};
+use crate::jobs::scheduling::retry_limits::{LAST_QUARTER, REFUSALS_PER_BACKOFF, affords_reread};
 use crate::objects::{RewriteError, with_backoff};
 use crate::replicas::Route;
 

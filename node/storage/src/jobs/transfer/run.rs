@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use super::absence::ListedKeys;
 use super::original_check::OriginalCheck;
 use super::retry::Retries;
-use crate::jobs::retry_limits::next_delay;
+use crate::jobs::scheduling::retry_limits::next_delay;
 use crate::jobs::{JobId, Pass, Shared};
 use crate::objects::{RewriteError, Source, superseded};
 

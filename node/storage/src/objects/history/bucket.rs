@@ -10,10 +10,10 @@ use raft_machine::{queries, replication};
 use raft_types::BucketName;
 use raft_types::current::Rejection;
 
-use crate::objects::access::UsableBucket;
-use crate::objects::buckets::check_dns_labels;
+use crate::objects::bucket::buckets::check_dns_labels;
 use crate::objects::errors::{rejected, state_fault};
 use crate::objects::gateway::Gateway;
+use crate::objects::permissions::access::UsableBucket;
 
 /// Fails as a write to `bucket` would while the cluster or the bucket is read-only.
 pub fn check_accepts_writes(tables: &View, bucket: &UsableBucket) -> Result<(), Error> {

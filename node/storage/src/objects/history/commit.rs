@@ -10,9 +10,9 @@ use raft_types::history::{
 };
 
 use super::scan::{RestorePage, Step};
-use crate::objects::access::UsableBucket;
 use crate::objects::errors::{execute_failed, rejected, unexpected};
 use crate::objects::gateway::Gateway;
+use crate::objects::permissions::access::UsableBucket;
 
 const COMMANDS_IN_FLIGHT: usize = 4;
 

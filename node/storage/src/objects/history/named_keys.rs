@@ -7,7 +7,7 @@ use raft_types::named_key::NamedKeyState;
 use raft_types::records::ObjectRecord;
 
 use crate::keys::named::{NamedKeyError, authorize};
-use crate::objects::access::UsableBucket;
+use crate::objects::permissions::access::UsableBucket;
 
 /// What keeps the owner of `bucket` from reading `object` there, each with its remedy.
 pub fn key_warnings(

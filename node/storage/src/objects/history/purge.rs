@@ -14,7 +14,7 @@ use crate::lock_time::lock_time;
 use crate::metadata::AgreedTime;
 use crate::objects::errors::state_fault;
 use crate::objects::gateway::Gateway;
-use crate::objects::verify::all_versions;
+use crate::objects::transfers::verify::all_versions;
 
 const ROWS_AT_ONCE: usize = 1000;
 

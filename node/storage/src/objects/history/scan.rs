@@ -12,11 +12,11 @@ use raft_types::records::{AclGrant, Content, ObjectRecord, Versioning};
 use raft_types::{ObjectKey, VersionId};
 
 use super::named_keys::key_warnings;
-use crate::objects::access::UsableBucket;
+use crate::objects::encryption::kms::key_state;
 use crate::objects::errors::state_fault;
 use crate::objects::gateway::Gateway;
-use crate::objects::kms::key_state;
-use crate::objects::lost_copies::is_lost;
+use crate::objects::permissions::access::UsableBucket;
+use crate::objects::transfers::lost_copies::is_lost;
 
 const KEYS_PER_PAGE: usize = 1024;
 /// Bounds the blobs that one page checks for losses.

@@ -13,7 +13,7 @@ use raft_types::records::{ClassSet, Content, StorageClass, TransferSpec};
 use raft_types::{BackendName, ETag, ObjectKey, TransferId};
 use tempfile::TempDir;
 
-use crate::objects::copy_external::LARGEST_BODY;
+use crate::objects::transfers::copy_external::LARGEST_BODY;
 use crate::objects::{Source, Stores, TakenOver};
 use crate::pace::Throttle;
 use crate::testing::{Options, World, bytes};

@@ -16,7 +16,7 @@ use super::{
     midnight, put, put_with, rule, set_rules, unversioned, versioned,
 };
 use crate::jobs::lifecycle::{Baselines, Lifecycle};
-use crate::jobs::runner::Job as _;
+use crate::jobs::scheduling::runner::Job as _;
 use crate::jobs::tests::scanned_rows::{rows_of_step, rows_when_stepped, turn};
 use crate::jobs::{ExpiryScan, JobId};
 use crate::metadata::ExpiryTime;

@@ -13,8 +13,8 @@ use tokio::sync::watch;
 
 use super::{Receiver, RunningJob, world_with, write};
 use crate::jobs::deliver::Deliver;
-use crate::jobs::runner::run_once;
-use crate::jobs::trim_feeds::TrimFeeds;
+use crate::jobs::garbage::trim_feeds::TrimFeeds;
+use crate::jobs::scheduling::runner::run_once;
 use crate::objects::DeliveryStatus;
 use crate::testing::{World, until};
 

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::jobs::repair::{Claims, Walk};
-use crate::jobs::runner::Job as _;
+use crate::jobs::scheduling::runner::Job as _;
 use crate::jobs::{Backups, RebalancePlan};
 use crate::testing::TestBody;
 

@@ -5,7 +5,7 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::jobs::repair::{Claims, Walk};
-use crate::jobs::runner::Job as _;
+use crate::jobs::scheduling::runner::Job as _;
 use crate::jobs::tests::scanned_rows::{rows_of, rows_when_stepped};
 
 const BLOBS: u64 = 110;

@@ -7,7 +7,7 @@ use raft_types::{BackendName, BucketName};
 
 use super::*;
 use crate::jobs::Progress;
-use crate::jobs::scrub::Scrub;
+use crate::jobs::integrity::scrub::Scrub;
 use crate::jobs::tests::running_job::RunningJob;
 use crate::testing::hit_limit;
 

@@ -7,8 +7,8 @@ use node_backend::memory::MemoryBackend;
 use raft_types::{BackendId, BackendName};
 
 use super::*;
-use crate::jobs::recheck_disks::{RecheckDisks, lacks_sampled_replica};
-use crate::jobs::recheck_requests::Requests;
+use crate::jobs::integrity::recheck_disks::{RecheckDisks, lacks_sampled_replica};
+use crate::jobs::integrity::recheck_requests::Requests;
 use crate::jobs::tests::running_job::RunningJob;
 use crate::jobs::{is_rechecking, request_recheck};
 use crate::replicas::{Attachment, Suspicion};

@@ -3,7 +3,7 @@
 use raft_types::commands::MarkSuspect;
 
 use super::*;
-use crate::jobs::scrub::Scrub;
+use crate::jobs::integrity::scrub::Scrub;
 use crate::jobs::tests::running_job::RunningJob;
 
 async fn suspect(world: &World, blob: BlobId, backend: usize) {

@@ -28,7 +28,7 @@ use tokio::sync::watch;
 
 use super::running_job::RunningJob;
 use crate::jobs::replicate_buckets::ReplicateBuckets;
-use crate::jobs::runner;
+use crate::jobs::scheduling::runner;
 use crate::objects::export;
 use crate::replication::{Link, Verification, is_retried};
 use crate::testing::{Options, TestBody, World, bytes, until};

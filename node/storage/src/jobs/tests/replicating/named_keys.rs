@@ -6,7 +6,7 @@ use raft_types::current::Command;
 use raft_types::named_key::{DEFAULT_KEY, Grantee, KeyName, MIN_WAIT};
 
 use super::Source;
-use crate::jobs::named_keys::DestroyKeys;
+use crate::jobs::encryption::named_keys::DestroyKeys;
 use crate::jobs::tests::scanned_rows::rows_of_step;
 use crate::keys::named::NamedKeyError;
 use crate::testing::{bytes, log};

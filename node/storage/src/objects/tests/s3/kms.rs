@@ -9,7 +9,7 @@ use serde_json::json;
 use super::support::ask::{Answer, Ask, BOB, send};
 use super::support::xml::values;
 use super::support::{House, config};
-use crate::objects::sealed;
+use crate::objects::encryption::sealed;
 
 const SSE: &str = "x-amz-server-side-encryption";
 const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";

@@ -1,0 +1,102 @@
+//! Activates a new bucket key without waiting for unreachable nodes, so that a node that is down does not block the
+//! first upload to a bucket. A skipped node must prove that it can unwrap the key in its next session to become
+//! ready.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use raft_machine::queries;
+use raft_time::Age as _;
+use raft_types::SessionId;
+use raft_types::commands::ActivateKey;
+use raft_types::current::{Command, Outcome};
+use raft_types::keys::Table;
+
+use crate::jobs::next_tick;
+use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::{AfterRecovery, JobError, Shared};
+
+/// How often the leader looks for a key that waits: an upload waits with it.
+const INTERVAL: Duration = Duration::from_millis(250);
+/// A session that has not reported for so long is away. Reports come twice a second.
+const SILENT_AFTER: Duration = Duration::from_millis(2500);
+
+#[derive(Default)]
+pub(in crate::jobs) struct SkipUnreachable {
+    /// Nodes report to the current leader only, so a new leader must wait before it takes any for unreachable.
+    leads_since: Option<Instant>,
+}
+
+impl Job for SkipUnreachable {
+    const SCOPE: Scope = Scope::Leader("excuse");
+    const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
+
+    async fn wait(&mut self, _: &Shared) {
+        next_tick(INTERVAL).await;
+    }
+
+    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+        if self.leads_since.get_or_insert_with(raft_time::monotonic).age() < SILENT_AFTER {
+            return Ok(());
+        }
+        let heard = turn.shared.metadata.reported_within(SILENT_AFTER);
+        turn.shared.activate_without_silent(&heard).await
+    }
+
+    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+        self.leads_since = None;
+        Ok(())
+    }
+}
+
+impl Shared {
+    /// Activates every key that only sessions beside `heard` have not proved.
+    pub(in crate::jobs) async fn activate_without_silent(
+        &self,
+        heard: &BTreeSet<SessionId>,
+    ) -> Result<(), JobError> {
+        let view = self.metadata.local();
+        if queries::revision(&view, Table::Keys)? == 0 {
+            return Ok(());
+        }
+        let open: Vec<_> = queries::sessions(&view)?
+            .into_iter()
+            .filter(|(_, row)| row.seal.is_none())
+            .map(|(session, _)| session)
+            .collect();
+        let silent: Vec<_> = open
+            .iter()
+            .copied()
+            .filter(|session| !heard.contains(session))
+            .collect();
+        if silent.is_empty() {
+            return Ok(());
+        }
+        for (place, row) in self.keys.masters.pending_keys()? {
+            let missing = open.iter().filter(|session| !row.proved.contains(session));
+            if !missing.clone().all(|session| silent.contains(session)) || missing.count() == 0 {
+                continue;
+            }
+            let activate = Command::ActivateKey(ActivateKey {
+                bucket: place.bucket,
+                version: place.version,
+                silent: silent.clone(),
+            });
+            match self.metadata.execute(activate).await? {
+                Outcome::Done => {
+                    tracing::info!(bucket = %place.bucket, ?silent, "activated a bucket key without waiting for \
+                        unreachable nodes");
+                }
+                // The keyring does not hold it yet, or somebody else was faster.
+                Outcome::Rejected(_) => {}
+                outcome => {
+                    return Err(JobError::Unexpected {
+                        command: "ActivateKey",
+                        outcome,
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,6 @@
+//! Requests from another site.
+
+pub(crate) mod peer_checks;
+pub(super) mod replication_report;
+pub mod site_handler;
+pub(super) mod standby;

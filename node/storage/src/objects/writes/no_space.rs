@@ -1,0 +1,361 @@
+//! Writes a client's body, and lets it wait while the leader frees space (ADR 67).
+//!
+//! A demand is raised only once the body has arrived, because a declared length alone must not cost history. A waiting
+//! write holds no view, claim or attempt, since those would keep space from being freed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api_s3::port::{Encryption, Error, VerifiedBody};
+use node_backend::Taken;
+use raft_time::ExponentialBackoff;
+use raft_types::records::StorageClass;
+use raft_types::{BackendId, BucketId, BucketName};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::buffered::BufferedBody;
+use super::lent::{Remainder, lend};
+use super::outlook::{FreeSpace, Outlook};
+use super::put::BodyOf;
+use crate::node_report::SpaceDemand;
+use crate::objects::errors::{
+    are_backends_full, available_backends_full, freeing_space, is_full, place_failed, state_fault,
+    with_protected_history, with_provider_cap,
+};
+use crate::objects::gateway::Gateway;
+use crate::replicas::{Route, Waiter, WrittenBody};
+
+/// Longer than garbage must age on a full backend, and shorter than the usual client timeout of a minute.
+const LONGEST_WAIT: Duration = Duration::from_secs(45);
+const LARGEST_BUFFER: u64 = 16 << 20;
+const POLL: Duration = Duration::from_millis(100);
+const OUTLOOK_LASTS: Duration = Duration::from_secs(1);
+/// How long a write waits with no other prospect than [`FreeSpace::Unsettled`].
+const SETTLES_WITHIN: Duration = Duration::from_secs(6);
+/// The pause after a backend has refused a body that seemed to fit. It doubles each time.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+/// The time that a demand takes to reach the leader and be planned.
+const PLANNED_WITHIN: Duration = Duration::from_secs(3);
+/// A backend that seems to have space for more bodies than this was not filled by concurrent writes.
+const CONCURRENT_WRITES: u64 = 32;
+
+type Stored = (WrittenBody, Encryption);
+
+/// A PUT, an uploaded part or a copy.
+pub(in crate::objects) struct ClientWrite<'a> {
+    pub(in crate::objects) gateway: &'a Gateway,
+    pub(in crate::objects) user: &'a Arc<str>,
+    pub(in crate::objects) of: BodyOf<'a>,
+    pub(in crate::objects) length: u64,
+    pub(in crate::objects) class: StorageClass,
+    /// The backends of a part's upload.
+    pub(in crate::objects) pinned: Option<&'a [BackendId]>,
+}
+
+impl ClientWrite<'_> {
+    /// Takes a [draft](Route::draft) of the route.
+    pub(in crate::objects) async fn store(
+        &self,
+        body: impl VerifiedBody,
+        route: Route,
+    ) -> Result<Stored, Error> {
+        let demands = &self.gateway.parts.backends.demands;
+        let space = self.space();
+        // Some clients write empty directory markers while they delete, so those cost history only to avoid a refusal.
+        let may_wait = demands.are_served() && (self.length > 0 || !route.has_space());
+        let is_tight = route.is_metadata_full || route.lack_of_headroom(self.of.bucket, 1).is_some();
+        if may_wait && is_tight {
+            let must_wait = space
+                .prospect(&route, space.applied(), FreeSpace::Unsettled)
+                .await?
+                .is_some();
+            let can_succeed = must_wait || route.lack(self.of.bucket).is_none();
+            if can_succeed && let Some(memory) = self.buffer_memory(&route) {
+                let body = Box::pin(BufferedBody::receive(body)).await.map_err(Error::Body)?;
+                return Box::pin(self.store_buffered(body, Arc::new(memory))).await;
+            }
+            if must_wait && !route.has_space() {
+                let (body, remainder) = lend(body);
+                drop(body);
+                Box::pin(self.prepare_retry(remainder, None)).await?;
+                return Err(freeing_space());
+            }
+        }
+        let (body, remainder) = lend(body);
+        match self.attempt(body, route, None, None).await {
+            Ok(stored) => {
+                demands.count_received(self.of.bucket, self.length);
+                Ok(stored)
+            }
+            Err(refusal) if may_wait && is_full(&refusal) => {
+                let demand = space.after_refusal(refusal, space.applied()).await?;
+                Box::pin(self.prepare_retry(remainder, Some(demand))).await?;
+                Err(freeing_space())
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The memory to buffer the body and then to write it. Waiting writes leave half of the budget to other requests.
+    fn buffer_memory(&self, route: &Route) -> Option<Taken> {
+        if self.length > LARGEST_BUFFER {
+            return None;
+        }
+        let parts = &self.gateway.parts;
+        let writing = parts.writer.memory_for(self.length, route.factor());
+        let replay = parts.writer.prepaid_replay(self.length);
+        parts
+            .budget
+            .take_spare(self.user, self.length + writing + replay + self.of.source_memory)
+    }
+
+    async fn store_buffered(&self, body: BufferedBody, memory: Arc<Taken>) -> Result<Stored, Error> {
+        let space = self.space();
+        let waiter = space.arrive();
+        let deadline = Instant::now() + LONGEST_WAIT;
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let route = space.wait(&waiter, deadline).await?;
+            let attempt = self.attempt(body.clone(), route, Some(Arc::clone(&memory)), Some(waiter.fence));
+            let refusal = match attempt.await {
+                Err(error) if is_full(&error) => error,
+                outcome => return outcome,
+            };
+            waiter.demand(space.after_refusal(refusal, waiter.fence).await?);
+            if Instant::now() >= deadline {
+                return Err(freeing_space());
+            }
+            sleep_until(deadline.min(Instant::now() + pause)).await;
+            pause = ExponentialBackoff::new(FIRST_PAUSE, LONGEST_WAIT).after(pause);
+        }
+    }
+
+    /// Waits for space for a body that cannot be kept. The source of a copy is not read: its bytes are known to exist.
+    async fn prepare_retry(
+        &self,
+        body: Remainder<impl VerifiedBody>,
+        refused: Option<SpaceDemand>,
+    ) -> Result<(), Error> {
+        if self.of.source_memory > 0 {
+            drop(body);
+        } else {
+            body.discard().await.map_err(Error::Body)?;
+        }
+        self.space().route(refused).await.map(drop)
+    }
+
+    /// Writes the body. On nearly full backends, it then demands headroom, and space for the replicas that it lacks.
+    async fn attempt(
+        &self,
+        body: impl VerifiedBody,
+        mut route: Route,
+        memory: Option<Arc<Taken>>,
+        fence: Option<u64>,
+    ) -> Result<Stored, Error> {
+        route.check().map_err(place_failed)?;
+        let headroom = route.lack_of_headroom(self.of.bucket, 1);
+        let possible = route.possible_replicas();
+        let bytes = route.stored_bytes();
+        if let Some(pinned) = self.pinned {
+            route = route.pinned_to(pinned);
+        }
+        let is_last_resort = route.lacks_only_space() && route.first_choice().is_empty();
+        let stored = match Box::pin(self.gateway.write_body(self.user, &self.of, body, route, memory)).await {
+            Err(Error::Unavailable { .. }) if is_last_resort => return Err(available_backends_full()),
+            outcome => outcome?,
+        };
+        if let Some(mut demand) = headroom.filter(|_| self.length > 0) {
+            let demands = &self.gateway.parts.backends.demands;
+            let fence = fence.unwrap_or_else(|| self.space().applied());
+            demands.record(demand.clone(), fence);
+            let holders = holders(&stored.0);
+            demand.backends.retain(|id| !holders.contains(&BackendId(*id)));
+            demand.missing = possible.saturating_sub(holders.len()).min(demand.backends.len()) as u32;
+            demand.bytes = bytes;
+            if demand.missing > 0 {
+                demands.record(demand, fence);
+            }
+        }
+        Ok(stored)
+    }
+
+    fn space(&self) -> WantedSpace<'_> {
+        WantedSpace {
+            gateway: self.gateway,
+            bucket: self.of.bucket,
+            name: &self.of.record.name,
+            length: self.length,
+            class: self.class,
+        }
+    }
+}
+
+/// The space that a request needs.
+pub(in crate::objects) struct WantedSpace<'a> {
+    pub(in crate::objects) gateway: &'a Gateway,
+    pub(in crate::objects) bucket: BucketId,
+    pub(in crate::objects) name: &'a BucketName,
+    pub(in crate::objects) length: u64,
+    pub(in crate::objects) class: StorageClass,
+}
+
+impl WantedSpace<'_> {
+    /// Checks the draft of a request without a body, which demands space only to avoid a refusal.
+    pub(in crate::objects) async fn admit(&self, draft: Route) -> Result<Route, Error> {
+        if draft.check().is_err() && self.gateway.parts.backends.demands.are_served() {
+            return Box::pin(self.route(None)).await;
+        }
+        draft.check().map_err(place_failed)?;
+        Ok(draft)
+    }
+
+    /// Demands the space, waits for it, and returns a checked route.
+    /// The demand of a write that a backend has `refused` is raised even if the figures show space.
+    async fn route(&self, refused: Option<SpaceDemand>) -> Result<Route, Error> {
+        let waiter = self.arrive();
+        let deadline = Instant::now() + LONGEST_WAIT;
+        if let Some(demand) = refused {
+            waiter.demand(demand);
+            sleep(PLANNED_WITHIN).await;
+        }
+        let route = self.wait(&waiter, deadline).await?;
+        route.check().map_err(place_failed)?;
+        Ok(route)
+    }
+
+    fn arrive(&self) -> Waiter<'_> {
+        let demands = &self.gateway.parts.backends.demands;
+        demands.count_received(self.bucket, self.length);
+        demands.waiter(self.applied())
+    }
+
+    /// Returns a route once waiting cannot improve it, or at the deadline if the policy accepts it.
+    async fn wait(&self, waiter: &Waiter<'_>, deadline: Instant) -> Result<Route, Error> {
+        let mut next_outlook = Instant::now();
+        let mut settled_at = Instant::now() + SETTLES_WITHIN;
+        loop {
+            let route = self.draft()?;
+            let now = Instant::now();
+            if route.lack(self.bucket).is_none() {
+                return Ok(route);
+            }
+            if now >= deadline {
+                return if route.has_space() {
+                    Ok(route)
+                } else {
+                    Err(freeing_space())
+                };
+            }
+            if now >= next_outlook {
+                next_outlook = now + OUTLOOK_LASTS;
+                let mut prospect = self.prospect(&route, waiter.fence, FreeSpace::Settled).await?;
+                if prospect.is_some() {
+                    settled_at = now + SETTLES_WITHIN;
+                } else if now < settled_at {
+                    prospect = self.prospect(&route, waiter.fence, FreeSpace::Unsettled).await?;
+                }
+                let Some(demand) = prospect else {
+                    return self.draft();
+                };
+                waiter.demand(demand);
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    /// The demand that is worth waiting for, if any.
+    async fn prospect(
+        &self,
+        route: &Route,
+        fence: u64,
+        free: FreeSpace,
+    ) -> Result<Option<SpaceDemand>, Error> {
+        let Some(mut demand) = route.lack(self.bucket) else {
+            return Ok(None);
+        };
+        let outlook = self.outlook(demand.clone(), fence, free).await?;
+        if demand.is_for_metadata() {
+            // On a shared file system, replicas need more of the reserve to be free than metadata does.
+            if let Some(replicas) = route.lack_beyond_metadata(self.bucket)
+                && !route.gains_from(&self.outlook(replicas, fence, FreeSpace::Settled).await?.backends)
+            {
+                return Ok(None);
+            }
+            return Ok(outlook.frees_metadata.then_some(demand));
+        }
+        demand.backends = outlook.backends.iter().map(|backend| backend.0).collect();
+        demand.missing = demand.missing.min(demand.backends.len() as u32);
+        Ok(route.gains_from(&outlook.backends).then_some(demand))
+    }
+
+    /// Returns the demand with which another attempt may succeed, or else the refusal with its cause.
+    async fn after_refusal(&self, mut refusal: Error, fence: u64) -> Result<SpaceDemand, Error> {
+        let route = self.draft()?;
+        if let Some(demand) = self.prospect(&route, fence, FreeSpace::Settled).await? {
+            return Ok(demand);
+        }
+        let has_provider = self
+            .gateway
+            .parts
+            .backends
+            .policy()
+            .backends
+            .iter()
+            .any(|listed| listed.is_provider);
+        let free = if has_provider && route.has_space() && are_backends_full(&refusal) {
+            refusal = with_provider_cap(refusal);
+            FreeSpace::Capped
+        } else {
+            FreeSpace::Exhausted
+        };
+        let bucket = self.bucket;
+        let lack = route.lack(bucket);
+        let Some(mut demand) = lack.or_else(|| route.lack_of_headroom(bucket, CONCURRENT_WRITES)) else {
+            return Err(refusal);
+        };
+        demand.bytes = route.stored_bytes();
+        let outlook = self.outlook(demand.clone(), fence, free).await?;
+        if route.has_space() && !outlook.backends.is_empty() {
+            return Ok(demand);
+        }
+        if !outlook.has_protected_history {
+            return Err(refusal);
+        }
+        // This evicts nothing, and lets status name the bucket.
+        demand.is_unsent = true;
+        self.gateway.parts.backends.demands.record(demand, fence);
+        Err(with_protected_history(refusal))
+    }
+
+    async fn outlook(&self, demand: SpaceDemand, fence: u64, free: FreeSpace) -> Result<Outlook, Error> {
+        let parts = Arc::clone(&self.gateway.parts);
+        let outlook = raft_time::spawn_blocking(move || Outlook::of(&parts, &demand, fence, free));
+        outlook.await.map_err(|_| Error::Internal)?.map_err(state_fault)
+    }
+
+    fn draft(&self) -> Result<Route, Error> {
+        let parts = &self.gateway.parts;
+        let tables = parts.metadata.local();
+        Route::draft(&parts.backends, &tables, self.name, self.class, self.length).map_err(place_failed)
+    }
+
+    fn applied(&self) -> u64 {
+        self.gateway.parts.metadata.local().applied_index()
+    }
+}
+
+/// The backends that have the last blob of a body, or are still receiving it.
+fn holders(body: &WrittenBody) -> Vec<BackendId> {
+    let Some(last) = body.written.blobs.last() else {
+        return Vec::new();
+    };
+    let running = body
+        .written
+        .running
+        .iter()
+        .filter(|attempt| attempt.blob == last.blob);
+    let verified = last.replicas.iter().map(|replica| replica.backend);
+    verified
+        .chain(running.map(|attempt| attempt.address.backend))
+        .collect()
+}

@@ -1,0 +1,77 @@
+//! Reserves the memory for writing a body.
+//!
+//! A write needs working memory, and a replay buffer from which it can send the body again after a backend has failed.
+//! The size of that buffer is recorded in the route.
+
+use std::sync::Arc;
+
+use api_s3::port::Error;
+use node_backend::Taken;
+
+use crate::objects::gateway::Gateway;
+use crate::replicas::{Route, WriteMemory};
+
+/// For a buffered body, whose reservation already covers the write.
+pub(in crate::objects) fn prepaid(
+    gateway: &Gateway,
+    taken: Arc<Taken>,
+    length: u64,
+    route: &mut Route,
+) -> WriteMemory {
+    route.replay_bytes = gateway.parts.writer.prepaid_replay(length);
+    without_loan(taken)
+}
+
+/// For a streamed body. A copy's `source_memory` is part of the same reservation, so that copies cannot each hold one
+/// half and wait for the other.
+pub(in crate::objects) async fn reserve(
+    gateway: &Gateway,
+    user: &Arc<str>,
+    length: u64,
+    source_memory: u64,
+    route: &mut Route,
+) -> Result<WriteMemory, Error> {
+    let writer = &gateway.parts.writer;
+    let budget = &gateway.parts.budget;
+    let working = writer.memory_for(length, route.width()) + source_memory;
+
+    // A write to disks can finish with little memory, so it waits only for that floor and borrows the rest.
+    let can_borrow = source_memory == 0 && route.compression.is_none();
+    if can_borrow
+        && let Some(mut floor) = writer.floor(length)
+        && route.has_only_disks()
+    {
+        route.replay_bytes = writer.replay_memory(length, route);
+        // A lone replica can only fail over from the buffer.
+        route.is_replay_borrowed = route.width() > 1;
+        if !route.is_replay_borrowed {
+            floor += route.replay_bytes;
+        }
+        let share = budget.of(user);
+        let taken = share.take(floor).await?;
+        return Ok(WriteMemory {
+            _reserved: Arc::new(taken),
+            loan: Some(share.loan(working + route.replay_bytes - floor)),
+        });
+    }
+
+    // Providers mostly fail after the last byte, so a write to one gets a larger buffer while memory is plentiful.
+    if let Some(replay) = writer.retry_memory(length, route)
+        && let Some(taken) = budget.take_spare(user, working + replay)
+    {
+        route.replay_bytes = replay;
+        return Ok(without_loan(Arc::new(taken)));
+    }
+
+    // Any other write waits for its worst case.
+    route.replay_bytes = writer.replay_memory(length, route);
+    let taken = budget.of(user).take(working + route.replay_bytes).await?;
+    Ok(without_loan(Arc::new(taken)))
+}
+
+fn without_loan(taken: Arc<Taken>) -> WriteMemory {
+    WriteMemory {
+        _reserved: taken,
+        loan: None,
+    }
+}
