@@ -7,6 +7,7 @@ KEY=FILE are the items of the job's Nomad variable. The files go to SECRETS_DIR 
 of the task are printed, one a line. Only what our jobs use of Go's templates is known; anything else is an error.
 """
 
+import json
 import os
 import re
 import sys
@@ -14,6 +15,7 @@ import sys
 import hcl2
 
 ACTION = re.compile(r"\{\{(.*?)\}\}", re.S)
+WITH_ITEMS = ('with nomadVar "nomad/jobs/holdfast"', 'with secret "secret/data/holdfast"', "with .Data.data")
 
 
 def text(value):
@@ -26,30 +28,60 @@ def text(value):
     return value
 
 
-def render(template, variable, environment):
-    """Fills in a template. What lies between `with` and `end` must lie there."""
-    inside = False
+def evaluate(action: str, items: dict[str, str], environment: dict[str, str]) -> str:
+    """The value of an expression. `items` are those of the Nomad variable or Vault secret that is in scope."""
+    if action.endswith(" | toJSON"):
+        return json.dumps(evaluate(action.removesuffix(" | toJSON"), items, environment))
+    if found := re.fullmatch(r'"([^"]*)"', action):
+        return found[1]
+    if found := re.fullmatch(r'env "(\w+)"', action) or re.fullmatch(r"(\$\w+)", action):
+        return environment[found[1]]
+    if found := re.fullmatch(r"\.(\w+)", action):
+        return items[found[1]]
+    if found := re.fullmatch(r'index \. "(\w+)"', action):
+        return items.get(found[1], "")
+    if found := re.fullmatch(r'index \. \(printf "(\w+)%s(\w+)" \(env "(\w+)"\)\)', action):
+        return items[found[1] + environment[found[3]] + found[2]]
+    raise ValueError(f"an unknown action of a template: {action!r}")
 
-    def value(action):
-        nonlocal inside
-        if action == 'with nomadVar "nomad/jobs/holdfast"' and not inside:
-            inside = True
-            return ""
-        if action == "end" and inside:
-            inside = False
-            return ""
-        if found := re.fullmatch(r'env "(\w+)"', action):
-            return environment[found.group(1)]
-        if inside and (found := re.fullmatch(r"\.(\w+)", action)):
-            return variable[found.group(1)]
-        if inside and (found := re.fullmatch(r'index \. \(printf "(\w+)%s(\w+)" \(env "(\w+)"\)\)', action)):
-            return variable[found.group(1) + environment[found.group(3)] + found.group(2)]
-        raise ValueError(f"an unknown action of a template: {action!r}")
 
-    rendered = ACTION.sub(lambda found: value(found.group(1).strip()), template)
-    if inside:
-        raise ValueError("a `with` without its `end`")
+def render(template: str, items: dict[str, str], environment: dict[str, str]) -> str:
+    """Fills in a template. `items` are in scope only between `with` and `end`."""
+    template = re.sub(r" -\}\}\s*", "}}", re.sub(r"\s*\{\{- ", "{{", template))
+    rendered, *parts = ACTION.split(template)
+    # For each open block: whether it is shown, and the items in scope.
+    blocks: list[tuple[bool, dict[str, str]]] = [(True, {})]
+    for action, following in zip(map(str.strip, parts[::2]), parts[1::2]):
+        is_shown, scope = blocks[-1]
+        if action in WITH_ITEMS:
+            blocks.append((is_shown, items))
+        elif action.startswith("if "):
+            blocks.append((is_shown and bool(evaluate(action.removeprefix("if "), scope, environment)), scope))
+        elif action == "end":
+            blocks.pop()
+        elif found := re.fullmatch(r"(\$\w+) := (.*)", action):
+            environment = {**environment, found[1]: evaluate(found[2], scope, environment)}
+        elif is_shown:
+            rendered += evaluate(action, scope, environment)
+        if blocks[-1][0]:
+            rendered += following
+    if len(blocks) > 1:
+        raise ValueError("a block without its `end`")
     return rendered
+
+
+def load_task(job_file: str, variables: dict[str, str]) -> dict:
+    """The job's task. The `data` of its templates is plain text, with these HCL variables or their defaults."""
+    with open(job_file, encoding="utf-8") as content:
+        job = hcl2.load(content)
+    declared = {text(name): body for block in job.get("variable", []) for name, body in block.items()}
+    if unknown := variables.keys() - declared.keys():
+        raise ValueError(f"the job has no variables {unknown}")
+    values = {name: text(body["default"]) for name, body in declared.items() if "default" in body} | variables
+    task = only(only(only(job["job"])["group"])["task"])
+    for template in task["template"]:
+        template["data"] = re.sub(r"\$\{var\.(\w+)\}", lambda found: values[found[1]], text(template["data"]))
+    return task
 
 
 def only(blocks):
@@ -66,9 +98,7 @@ def main():
         key, path = item.split("=", 1)
         with open(path, encoding="utf-8") as content:
             variable[key] = content.read()
-    with open(job_file, encoding="utf-8") as content:
-        job = hcl2.load(content)
-    task = only(only(only(job["job"])["group"])["task"])
+    task = load_task(job_file, {})
     environment = {"NOMAD_ALLOC_INDEX": index, "NOMAD_SECRETS_DIR": secrets}
     for template in task["template"]:
         folder, name = text(template["destination"]).split("/")
@@ -76,7 +106,7 @@ def main():
         path = os.path.join(secrets, name)
         with open(path, "w", encoding="utf-8") as out:
             os.chmod(path, int(text(template["perms"]), 8))
-            out.write(render(text(template["data"]), variable, environment))
+            out.write(render(template["data"], variable, environment))
     for argument in only_block(task["config"])["args"]:
         print(text(argument).replace("${NOMAD_SECRETS_DIR}", secrets))
 

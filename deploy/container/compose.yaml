@@ -13,6 +13,8 @@ x-node: &node
     keys: {condition: service_completed_successfully}
   configs:
     - {source: holdfast, target: /etc/holdfast/holdfast.yaml}
+  # Restores and drills unpack a backup here.
+  tmpfs: ["/tmp:mode=1777"]
   restart: unless-stopped
   # Covers server.drain_timeout and 30 s for a clean shutdown.
   stop_grace_period: 60s
@@ -56,7 +58,9 @@ services:
     volumes: ["node-3:/var/lib/holdfast", "objects:/srv/holdfast", "keys:/etc/holdfast/keys:ro"]
 
 configs:
-  holdfast: {file: holdfast.yaml}
+  # Set this to protected.yaml for a new cluster. The default keeps the settings of an existing one.
+  holdfast:
+    file: ${HOLDFAST_COMPOSE_CONFIG:-holdfast.yaml}
 
 volumes:
   keys:

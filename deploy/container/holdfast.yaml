@@ -1,4 +1,4 @@
-# The configuration of all three nodes in compose.yaml.
+# The default configuration of all three nodes in compose.yaml. A new cluster should use protected.yaml instead.
 node_name: ${NODE_NAME}
 
 cluster:

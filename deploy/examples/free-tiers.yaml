@@ -61,8 +61,28 @@ backends:
 cache:
   enabled: true
 
+# How long deletes and overwrites can be undone. Their bytes count towards the quotas meanwhile.
 history:
   window: 24h
+
+# Metadata backups cost each of these providers up to 86,400 PUTs and as many GETs in a busy month, and are read back daily.
+# A request budget spaces them further apart, which `status` reports. OCI's is too small for them.
+# To restore one, you need the file from `holdfast admin backups recovery-kit`.
+backup:
+  enabled: true
+  backends: [r2, b2]
+  copies: 2
+  restore_window: 24h
+
+# What is left of the restore window when a backend is removed.
+garbage:
+  min_age: 1h
+
+# Read one chunk of every replica once in 30 days. Budgets can stretch that cycle: OCI's allows 1,125 checks a month.
+integrity:
+  enabled: true
+  scrubber_period: 720h
+  scrubber_mode: sample
 
 encryption:
   enabled: true

@@ -23,6 +23,21 @@ backends:
 history:
   window: 24h
 
+# Metadata backups go to the backends. To restore one, you need the file from `holdfast admin backups recovery-kit`.
+backup:
+  enabled: true
+  copies: 3
+  restore_window: 24h
+
+# What is left of the restore window when a backend is removed.
+garbage:
+  min_age: 1h
+
+# Verify every replica once in 30 days. If you add a provider that bills downloads, set `scrubber_mode: sample`.
+integrity:
+  enabled: true
+  scrubber_period: 720h
+
 encryption:
   enabled: true
   master_key_file: /etc/holdfast/keys/master.key

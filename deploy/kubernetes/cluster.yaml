@@ -32,6 +32,10 @@ stringData:
       endpoint: https://s3.example.com
       name: provider
       secret_access_key: ${PROVIDER_SECRET_KEY}
+    backup:
+      copies: 3
+      enabled: true
+      restore_window: 24h
     cluster:
       name: holdfast
       peers:
@@ -50,8 +54,14 @@ stringData:
     encryption:
       enabled: true
       master_key_file: /etc/holdfast/keys/master.key
+    garbage:
+      min_age: 1h
     history:
       window: 24h
+    integrity:
+      enabled: true
+      scrubber_mode: sample
+      scrubber_period: 720h
     metrics:
       address: :9090
     node_name: ${POD_NAME}
@@ -137,7 +147,7 @@ spec:
         app.kubernetes.io/instance: holdfast
         app.kubernetes.io/name: holdfast
       annotations:
-        checksum/config: "460efd663efbf86fc0d4efe97b39329841be26640d634f7fb270293edd737724"
+        checksum/config: "4e8cac1187a0ee9c99afa9a4387b49c9149215d5cdb0d81b6057456ac99b8d66"
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

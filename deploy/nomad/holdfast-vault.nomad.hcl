@@ -34,9 +34,23 @@ variable "service_provider" {
   default     = "nomad"
 }
 
-# Empty by default, because a node of an upgraded cluster below feature level 7 does not start with this setting.
+# Set the next three for a new cluster. They are empty by default, so that this job keeps the settings of an existing one.
+# After an upgrade, finalize it before you set them.
 variable "history_window" {
   description = "How long deletes and overwrites can be undone, such as 24h. If empty, there is no history."
+  type        = string
+  default     = ""
+}
+
+# With or without it, backups cost up to 86,400 PUTs and as many GETs in a busy month, and are read back daily.
+variable "restore_window" {
+  description = "How far back a metadata backup restores every object, such as 24h. If empty, five minutes."
+  type        = string
+  default     = ""
+}
+
+variable "scrubber_period" {
+  description = "Download and verify one chunk of every replica once in this time, such as 720h. If empty, never."
   type        = string
   default     = ""
 }
@@ -225,6 +239,20 @@ encryption:
 
 backup:
   enabled: true
+{{- if "${var.restore_window}" }}
+  copies: 3
+  restore_window: "${var.restore_window}"
+
+garbage:
+  min_age: 1h
+{{- end }}
+{{- if "${var.scrubber_period}" }}
+
+integrity:
+  enabled: true
+  scrubber_period: "${var.scrubber_period}"
+  scrubber_mode: sample
+{{- end }}
 {{- if "${var.history_window}" }}
 
 history:

@@ -34,7 +34,28 @@
 #     node_2_crt=@pki/node-2.crt node_2_key=@pki/node-2.key \
 #     access_key=AN-ACCESS-KEY secret_key="$(head -c 30 /dev/urandom | base64)"
 #
+# Run the job, with the same variables at every update:
+#
+#   nomad job run -var restore_window=24h -var scrubber_period=720h holdfast.nomad.hcl
+#
+# Then write a recovery kit on one of the machines, and keep it elsewhere:
+#
+#   holdfast admin --data-dir /var/lib/holdfast/metadata backups recovery-kit holdfast.kit
+#
 # To use Vault, replace `with nomadVar …` with `with secret "secret/data/holdfast"`, and `.` with `.Data.data`.
+
+# Both are empty by default, so that this job keeps the settings of an existing cluster.
+variable "restore_window" {
+  description = "How far back a metadata backup restores every object, such as 24h. If empty, there are no backups."
+  type        = string
+  default     = ""
+}
+
+variable "scrubber_period" {
+  description = "Verify every replica once in this time, such as 720h. If empty, never."
+  type        = string
+  default     = ""
+}
 
 job "holdfast" {
   type = "service"
@@ -159,6 +180,22 @@ backends:
 # How long deletes and overwrites can be undone. In an upgraded cluster, finalize the upgrade before you add this.
 history:
   window: 24h
+{{- if "${var.restore_window}" }}
+
+backup:
+  enabled: true
+  copies: 3
+  restore_window: "${var.restore_window}"
+
+garbage:
+  min_age: 1h
+{{- end }}
+{{- if "${var.scrubber_period}" }}
+
+integrity:
+  enabled: true
+  scrubber_period: "${var.scrubber_period}"
+{{- end }}
 
 encryption:
   enabled: true
