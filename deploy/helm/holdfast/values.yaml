@@ -14,7 +14,9 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Keys of the configuration file (docs/reference/configuration.md), merged over those that the chart sets.
+# Keys of the configuration file (docs/reference/configuration.md), merged over those that the chart sets. For a new cluster,
+# start from deploy/helm/cluster.yaml, which turns on history, backups and scrubbing.
+# `encryption` is not merged: give it `enabled: true`, and `vault` or `master_key_file: /etc/holdfast/keys/master.key`.
 settings: {}
 
 # Name of a Secret whose keys become environment variables, for `${VAR}` in settings or instead of the keys in config.

@@ -69,6 +69,10 @@ spec:
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: POD_NAMESPACE
           valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+        {{- /* Holdfast warns about unused HOLDFAST_ variables at each start. That reaches users who never see NOTES.txt. */}}
+        {{- range $path, $reason := include "holdfast.ignoredValues" . | fromYaml }}
+        - {name: HOLDFAST_IGNORED_CHART_VALUE_{{ replace "." "_" $path }}, value: {{ quote $reason }}}
+        {{- end }}
         {{- with .Values.extraEnv }}{{ toYaml . | nindent 8 }}{{ end }}
       ports:
         - {name: s3, containerPort: 4433}
