@@ -31,9 +31,14 @@ fn access_as_code() {
 }
 
 #[test]
+fn ways_to_install() {
+    pytest("ways_to_install", "test_installs.py");
+}
+
+#[test]
 fn console_forms_and_sign_on() {
     pytest(
         "console_forms_and_sign_on",
-        &format!("not ({STS_FILES} or test_iam.py)"),
+        &format!("not ({STS_FILES} or test_iam.py or test_installs.py)"),
     );
 }

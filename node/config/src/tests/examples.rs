@@ -2,7 +2,10 @@
 
 use std::fs;
 
+use serde_json::json;
+
 use super::*;
+use crate::protection::Protection;
 
 fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -44,30 +47,86 @@ fn every_example_configuration_is_whole_and_without_warnings() {
     assert!(checked >= 2, "the examples were not found");
 }
 
-#[test]
-fn the_configuration_of_the_readme_is_whole() {
-    let readme = fs::read_to_string(repository().join("README.md")).unwrap();
+fn read(path: &str) -> String {
+    fs::read_to_string(repository().join(path)).unwrap()
+}
+
+fn readme_sample() -> String {
+    let readme = read("README.md");
     let (_, rest) = readme.split_once("```yaml\n").unwrap();
     let (yaml, _) = rest.split_once("```").unwrap();
-    check(yaml);
+    yaml.to_owned()
+}
+
+#[test]
+fn the_configuration_of_the_readme_is_whole() {
+    check(&readme_sample());
+}
+
+fn keys_in(yaml: &str) -> serde_json::Value {
+    yaml_serde::from_str(yaml).unwrap()
+}
+
+/// The configuration that the chart renders from its example values.
+fn manifest_sample() -> String {
+    let manifest = read("deploy/kubernetes/cluster.yaml");
+    let (_, rest) = manifest.split_once("holdfast.yaml: |\n").unwrap();
+    let (yaml, _) = rest.split_once("---").unwrap();
+    yaml.to_owned()
+}
+
+/// A job's configuration with the manual's variables, and without the lines that Nomad fills in.
+fn nomad_sample(path: &str) -> String {
+    let job = read(path);
+    let (_, rest) = job.split_once("<<EOT\n").unwrap();
+    let (template, _) = rest.split_once("\nEOT").unwrap();
+    let lines: Vec<_> = template.lines().filter(|line| !line.contains("{{")).collect();
+    lines
+        .join("\n")
+        .replace("${var.history_window}", "24h")
+        .replace("${var.restore_window}", "24h")
+        .replace("${var.scrubber_period}", "720h")
+}
+
+#[test]
+fn samples_have_the_protection_of_init() {
+    let mut samples = vec![
+        readme_sample(),
+        manifest_sample(),
+        read("deploy/container/protected.yaml"),
+        read("deploy/three-nodes/node-1.yaml"),
+        nomad_sample("deploy/nomad/holdfast.nomad.hcl"),
+        nomad_sample("deploy/nomad/holdfast-vault.nomad.hcl"),
+    ];
+    for entry in fs::read_dir(repository().join("deploy/examples")).unwrap() {
+        samples.push(fs::read_to_string(entry.unwrap().path()).unwrap());
+    }
+    for yaml in samples {
+        let sample = keys_in(&yaml);
+        let mut expected = sample.clone();
+        crate::merge(&mut expected, &Protection::recommended().into_file());
+        if let Some(named) = sample["backup"]["backends"].as_array() {
+            expected["backup"]["copies"] = json!(named.len());
+        }
+        let backends = sample["backends"].as_array().unwrap();
+        let has_provider = backends.iter().any(|backend| backend["path"].is_null());
+        if has_provider {
+            expected["integrity"]["scrubber_mode"] = json!("sample");
+        }
+        assert_eq!(sample, expected, "{yaml}");
+    }
+}
+
+#[test]
+fn compose_configurations_differ_only_in_protection() {
+    let mut expected = keys_in(&read("deploy/container/holdfast.yaml"));
+    crate::merge(&mut expected, &Protection::recommended().into_file());
+    assert_eq!(keys_in(&read("deploy/container/protected.yaml")), expected);
 }
 
 fn sets_history(path: &str) -> bool {
     let text = fs::read_to_string(repository().join("deploy").join(path)).unwrap();
     text.lines().any(|line| line.trim() == "window: 24h")
-}
-
-#[test]
-fn templates_for_new_clusters_keep_history() {
-    for path in [
-        "examples/one-node.yaml",
-        "examples/teams.yaml",
-        "helm/cluster.yaml",
-        "nomad/holdfast.nomad.hcl",
-        "three-nodes/node-1.yaml",
-    ] {
-        assert!(sets_history(path), "{path}");
-    }
 }
 
 /// Below feature level 7, a node does not start with `history.window`.

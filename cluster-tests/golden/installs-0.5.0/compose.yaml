@@ -1,0 +1,33 @@
+# The configuration of all three nodes in compose.yaml.
+node_name: ${NODE_NAME}
+
+cluster:
+  peers:
+    - {name: node-1, addr: "node-1:9100"}
+    - {name: node-2, addr: "node-2:9100"}
+    - {name: node-3, addr: "node-3:9100"}
+  secret_file: /etc/holdfast/keys/cluster.secret
+  tls:
+    ca_file: /etc/holdfast/keys/ca.crt
+    cert_file: /etc/holdfast/keys/${NODE_NAME}.crt
+    key_file: /etc/holdfast/keys/${NODE_NAME}.key
+
+backends:
+  - name: shared
+    type: fs
+    path: /srv/holdfast
+    shared: true
+
+# How long deletes and overwrites can be undone. In an upgraded cluster, finalize the upgrade before you add this.
+# history:
+#   window: 24h
+
+encryption:
+  enabled: true
+  master_key_file: /etc/holdfast/keys/master.key
+
+users:
+  - name: admin
+    access_key_id: ${HOLDFAST_ACCESS_KEY}
+    secret_access_key: ${HOLDFAST_SECRET_KEY}
+    allowed_buckets: ["*"]

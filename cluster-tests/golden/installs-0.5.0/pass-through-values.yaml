@@ -1,0 +1,4 @@
+existingSecret: holdfast-credentials
+args: ["--region=eu-west-1"]
+autoscaling:
+  enabled: true
