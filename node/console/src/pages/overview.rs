@@ -1,7 +1,7 @@
 //! Health, stored data, nodes and current traffic.
 
-use api_admin::port::{NodeStatus, Role};
-use api_admin::proto::{Activity, ActivityInterval, GetActivityRequest, RestorableSpan};
+use api_admin::port::{ClusterStatus, NodeStatus, Role};
+use api_admin::proto::{Activity, ActivityInterval, GetActivityRequest, Health, RestorableSpan};
 use maud::{Markup, html};
 use node_admin::service::fault;
 use node_common::human::{bytes, moment, span};
@@ -9,7 +9,7 @@ use raft_machine::{Fault, ReadTables, history, queries};
 
 use crate::charts::Chart;
 use crate::context::ConsoleContext;
-use crate::html::{Page, badge, card_with, count, heading, table, tile};
+use crate::html::{Page, badge, card_with, count, heading, notice, table, tile};
 use crate::problem::Problem;
 use crate::{calls, invitations};
 
@@ -42,9 +42,17 @@ impl Totals {
     }
 }
 
+/// What the page shows besides the status. A part that fails hides no other.
+struct Parts {
+    totals: Result<Totals, Problem>,
+    activity: Result<Activity, Problem>,
+    invited: Result<Markup, Problem>,
+    invite_form: Markup,
+}
+
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     context.require::<calls::GetHealth>()?;
-    let invited = invitations::list(context).await?;
+    let invited = invitations::list(context).await;
     let (status, activity) = tokio::join!(
         context.call::<calls::GetHealth>(()),
         context.call::<calls::GetActivity>(GetActivityRequest {})
@@ -53,7 +61,19 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     // No read barrier, because this page must work without a leader.
     let view = context.tables();
     let totals = raft_time::spawn_blocking(move || Totals::read(&view)).await;
-    let totals = totals.map_err(Problem::internal)?.map_err(fault)?;
+    let totals = totals
+        .map_err(Problem::internal)
+        .and_then(|read| read.map_err(|error| Problem::from(fault(error))));
+    let parts = Parts {
+        totals,
+        activity,
+        invited,
+        invite_form: invitations::form(context, &status.nodes),
+    };
+    Ok(Page::new("Overview", content(&status, &redundancy, parts)).live())
+}
+
+fn content(status: &ClusterStatus, redundancy: &Health, parts: Parts) -> Markup {
     let voters = || {
         status
             .nodes
@@ -64,29 +84,38 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let up = voters().filter(|node| node.reachable).count();
     let survivable =
         |failures: Option<u32>| failures.map_or_else(|| "Unknown".to_owned(), |count| count.to_string());
-    let content = html! {
+    html! {
         (heading("Overview", html! { "Reported by node " (status.answered_by) }, html! {}))
-        (super::status::section(&redundancy))
+        (super::status::section(redundancy))
         div.tiles {
             (tile("Leader", status.leader.as_deref().unwrap_or("None"), format!("Term {}", status.term)))
             (tile("Node failures survivable", survivable(redundancy.survivable_node_failures), format!("{up} of {total} voters reachable")))
             (tile("Backend failures survivable", survivable(redundancy.survivable_backend_failures), format!("Replication factor {}", redundancy.replication_factor)))
         }
         div.tiles {
-            (tile("Stored", bytes(totals.bytes), html! {
-                (count(totals.objects)) @if totals.objects == 1 { " object, " } @else { " objects, " } (bytes(totals.backend_bytes)) " on backends"
-            }))
-            (tile("History", bytes(totals.history_bytes), "Deleted and overwritten objects"))
+            (or_notice("The totals are unknown", parts.totals.map(|totals| stored(&totals))))
             (restorable(redundancy.restorable.as_ref()))
             (tile("Metadata backup", status.backup_age_ms.map_or_else(|| "None".to_owned(), |age| format!("{} ago", span(age))), "Automatic or manual"))
         }
-        (traffic(&activity?))
-        (card_with("Nodes", invitations::form(context, &status.nodes), table("Nodes", &["Node", "Role", "S3 address", "Version", "Uptime", ">Log lag", ">Free disk"], html! {
+        (or_notice("The traffic is unknown", parts.activity.map(|activity| traffic(&activity))))
+        (card_with("Nodes", parts.invite_form, table("Nodes", &["Node", "Role", "S3 address", "Version", "Uptime", ">Log lag", ">Free disk"], html! {
             @for node in &status.nodes { (row(node)) }
         })))
-        (invited)
-    };
-    Ok(Page::new("Overview", content).live())
+        (or_notice("The invitations are unknown", parts.invited))
+    }
+}
+
+fn or_notice(title: &str, part: Result<Markup, Problem>) -> Markup {
+    part.unwrap_or_else(|problem| notice("warn", title, problem.message))
+}
+
+fn stored(totals: &Totals) -> Markup {
+    html! {
+        (tile("Stored", bytes(totals.bytes), html! {
+            (count(totals.objects)) @if totals.objects == 1 { " object, " } @else { " objects, " } (bytes(totals.backend_bytes)) " on backends"
+        }))
+        (tile("History", bytes(totals.history_bytes), "Deleted and overwritten objects"))
+    }
 }
 
 fn restorable(restorable: Option<&RestorableSpan>) -> Markup {
@@ -156,6 +185,31 @@ fn row(node: &NodeStatus) -> Markup {
             } @else {
                 td colspan="5" { small { "No recent report" } }
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_parts_leave_the_status_visible() {
+        let mut health = Health::default();
+        health
+            .assessment
+            .get_or_insert_default()
+            .summary
+            .push("What fits".to_owned());
+        let parts = Parts {
+            totals: Err(Problem::internal("Bad <row>")),
+            activity: Err(Problem::internal("No reports")),
+            invited: Err(Problem::internal("No tokens")),
+            invite_form: html! {},
+        };
+        let page = content(&ClusterStatus::default(), &health, parts).into_string();
+        for words in ["What fits", "Nodes", "Bad &lt;row&gt;", "No reports", "No tokens"] {
+            assert!(page.contains(words), "{words}: {page}");
         }
     }
 }
