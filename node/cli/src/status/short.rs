@@ -1,5 +1,7 @@
 //! The short status, for a terminal.
 
+use std::collections::BTreeMap;
+
 use api_admin::port::{ClusterStatus, NodeStatus};
 use api_admin::proto::{Assessment, BackendSpace, Health};
 
@@ -19,29 +21,26 @@ pub(super) fn render(status: &ClusterStatus, health: &Health, assessment: &Asses
     summary.extend_from_slice(&assessment.summary);
     let mut sections = vec![summary.join("\n")];
     if !status.nodes.is_empty() {
-        sections.push(nodes(status, &health.spaces));
+        sections.push(nodes(status, health));
     }
     sections.extend(other_backends(&status.nodes, &health.spaces));
     sections.push(findings(status, Some(assessment), Form::Short));
     sections.join("\n\n")
 }
 
-fn nodes(status: &ClusterStatus, spaces: &[BackendSpace]) -> String {
+fn nodes(status: &ClusterStatus, health: &Health) -> String {
     let mut rows = table(&["NODE", "ROLE", "VERSION", "S3", ">STORED", ">FREE"]);
     for node in &status.nodes {
         // Only a leader knows which nodes are reachable.
         let is_away = status.leader.is_some() && !node.reachable;
         let state = if is_away { "unreachable" } else { role(node.role) };
         let report = node.report.as_ref();
-        let disks: Vec<_> = spaces.iter().filter(|space| owns(node, space)).collect();
+        let disks: Vec<_> = health.spaces.iter().filter(|space| owns(node, space)).collect();
         let stored = disks
             .iter()
             .map(|disk| disk.stored_bytes)
             .reduce(u64::saturating_add);
-        let free = disks
-            .iter()
-            .filter_map(|disk| disk.free_bytes)
-            .reduce(u64::saturating_add);
+        let free = free_bytes(&disks, health);
         rows.add_row([
             node.name.clone(),
             state.to_owned(),
@@ -56,6 +55,25 @@ fn nodes(status: &ClusterStatus, spaces: &[BackendSpace]) -> String {
         ]);
     }
     text(&rows)
+}
+
+/// The sum of the backends' free bytes. Those on one file system together get at most its usable bytes.
+fn free_bytes(spaces: &[&BackendSpace], health: &Health) -> Option<u64> {
+    let mut file_systems: BTreeMap<&String, (u64, u64)> = BTreeMap::new();
+    for space in spaces {
+        let Some(free) = space.free_bytes else {
+            continue;
+        };
+        let disk = health.disks.iter().find(|disk| disk.backend == space.backend);
+        let id = space.file_system.as_ref().unwrap_or(&space.backend);
+        let (sum, usable) = file_systems.entry(id).or_default();
+        *sum = sum.saturating_add(free);
+        *usable = disk.map_or(free, |disk| disk.usable_bytes).max(*usable);
+    }
+    file_systems
+        .into_values()
+        .map(|(sum, usable)| sum.min(usable))
+        .reduce(u64::saturating_add)
 }
 
 /// The backends that belong to no member, if there are any.
@@ -81,4 +99,36 @@ fn owns(node: &NodeStatus, space: &BackendSpace) -> bool {
 
 fn size(size: Option<u64>) -> String {
     size.map_or_else(|| UNKNOWN.to_owned(), bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shared_file_system_counts_once() {
+        for (file_systems, each, expected) in [
+            ([Some("x"), Some("x")], 100, 100),
+            // Quotas limit both backends.
+            ([Some("x"), Some("x")], 30, 60),
+            ([Some("x"), Some("y")], 100, 200),
+            ([None, None], 100, 200),
+        ] {
+            let mut health = Health::default();
+            health.disks.resize_with(2, Default::default);
+            for (index, disk) in health.disks.iter_mut().enumerate() {
+                disk.backend = index.to_string();
+                disk.usable_bytes = 100;
+                let mut space = BackendSpace::default();
+                space.backend = index.to_string();
+                space.file_system = file_systems[index].map(str::to_owned);
+                space.free_bytes = Some(each);
+                health.spaces.push(space);
+            }
+            assert_eq!(
+                free_bytes(&Vec::from_iter(&health.spaces), &health),
+                Some(expected)
+            );
+        }
+    }
 }

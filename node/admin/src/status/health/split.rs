@@ -20,6 +20,14 @@ impl Findings<'_> {
             .iter()
             .find(|listed| listed.name == backend.row.name);
         space.node = listed.and_then(|listed| Some(listed.node.as_ref()?.to_string()));
+        space.file_system = self
+            .facts
+            .received
+            .values()
+            .map(|received| &received.report.about)
+            .chain([&self.facts.own.1])
+            .find_map(|about| about.file_systems.get(&space.backend))
+            .cloned();
         space.stored_bytes = split.stored;
         space.garbage_bytes = split.garbage;
         space.backup_bytes = split.backups;
