@@ -27,7 +27,7 @@ impl AdminGateway for Administrator {
         if let Some((status, _)) = self.halted_status() {
             return Ok(status);
         }
-        self.service()?.status().await
+        Ok(self.service()?.status().await)
     }
 
     async fn set_vote(&self, admin: Admin, request: SetVote) -> Result<(), Error> {

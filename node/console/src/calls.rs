@@ -152,7 +152,7 @@ calls! {
     ControlJob(request: port::ControlJob) -> () = |call| call.node.control_job_as(call.admin, request).await?;
     GetSettings(_: ()) -> port::Settings = |call| call.node.settings().await?;
     GetStatus(_: ()) -> port::ClusterStatus = |call| call.node.status().await?;
-    GetHealth(_: ()) -> (port::ClusterStatus, proto::Health) = |call| call.node.service()?.assess().await?;
+    GetHealth(_: ()) -> (port::ClusterStatus, proto::Health) = |call| call.node.service()?.assess().await;
     ListBackends(_: ()) -> Vec<port::Backend> = |call| call.node.backends().await?;
     ListDrains(_: ()) -> Vec<port::Drain> = |call| call.node.drains().await?;
     ListJobs(_: ()) -> Vec<port::Job> = |call| call.node.jobs().await?;

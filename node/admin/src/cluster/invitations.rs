@@ -253,12 +253,7 @@ impl AdminService {
             }
         }
         let mut notes = plan.notes();
-        if !plan.lost.is_empty()
-            && self
-                .assess()
-                .await
-                .is_ok_and(|(_, health)| health.unreadable_blobs > 0)
-        {
+        if !plan.lost.is_empty() && self.assess().await.1.unreadable_blobs > 0 {
             notes.push("warning: some objects have no reachable replica. If the old disk has survived, mount it and join again with --replace".to_owned());
         }
         let token = admin::IssueToken {

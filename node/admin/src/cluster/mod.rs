@@ -35,7 +35,7 @@ impl Cluster for Administrator {
         if let Some((_, health)) = self.halted_status() {
             return Ok(Response::new(health));
         }
-        let (_, health) = self.service()?.assess().await?;
+        let (_, health) = self.service()?.assess().await;
         Ok(Response::new(health))
     }
 

@@ -56,13 +56,13 @@ impl Administrator {
 }
 
 impl AdminService {
-    pub(crate) async fn status(&self) -> Result<ClusterStatus, Error> {
-        Ok(self.assess().await?.0)
+    pub(crate) async fn status(&self) -> ClusterStatus {
+        self.assess().await.0
     }
 
     /// The status and the health, for an operator: outdated cached results are refreshed first.
-    pub async fn assess(&self) -> Result<(ClusterStatus, Health), Error> {
-        Ok(self.assess_for(Caller::Operator).await)
+    pub async fn assess(&self) -> (ClusterStatus, Health) {
+        self.assess_for(Caller::Operator).await
     }
 
     /// The one list of problems, for the CLI, the console and the metrics.

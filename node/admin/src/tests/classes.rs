@@ -182,11 +182,11 @@ async fn health_judges_a_blob_by_its_class() {
     let (world, _) = cluster().await;
     define(&world, "{name: GLACIER, replication_factor: 2}");
     let service = admin_service(&world);
-    assert_eq!(service.assess().await.unwrap().1.under_replicated_blobs, 0);
+    assert_eq!(service.assess().await.1.under_replicated_blobs, 0);
     world.set_class("a", StorageClass::Glacier).await;
-    assert_eq!(service.assess().await.unwrap().1.under_replicated_blobs, 1);
+    assert_eq!(service.assess().await.1.under_replicated_blobs, 1);
     world.copy(world.blobs_of("a")[0], 1).await;
-    assert_eq!(service.assess().await.unwrap().1.under_replicated_blobs, 0);
+    assert_eq!(service.assess().await.1.under_replicated_blobs, 0);
     world.finish().await;
 }
 
@@ -198,7 +198,7 @@ async fn status_reports_a_full_class() {
         .attached
         .quotas()
         .adopt(10, [("memory-1".parse().unwrap(), SIZE)].into());
-    let (status, _) = admin_service(&world).assess().await.unwrap();
+    let (status, _) = admin_service(&world).assess().await;
     let problems = format!("{:?}", status.problems);
     assert!(problems.contains("storage class STANDARD"), "{problems}");
     assert!(shows(&world, Code::ClassFull).await);
@@ -210,7 +210,7 @@ async fn empty_cluster_is_judged_by_its_default_class() {
     let world = World::with(Options::two_copies()).await;
     define(&world, "{name: GLACIER, replication_factor: 1}");
     world.change_policy(|policy| policy.classes.default = StorageClass::Glacier);
-    let (_, health) = admin_service(&world).assess().await.unwrap();
+    let (_, health) = admin_service(&world).assess().await;
     assert_eq!(health.survivable_backend_failures, Some(0));
     world.finish().await;
 }

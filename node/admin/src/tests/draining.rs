@@ -334,7 +334,7 @@ async fn c7_a_dead_backend_is_given_up_with_a_list_of_what_is_lost() {
     assert_eq!(state(&world), BackendState::Removed);
     assert_eq!(world.attempts_on(0).len(), 3, "nothing is deleted there");
     assert_eq!(lost(&world, None).await, ["b"]);
-    let problems = admin_service(&world).status().await.unwrap().problems;
+    let problems = admin_service(&world).status().await.problems;
     assert!(problems.iter().any(|problem| problem.what.contains("lost")));
     assert!(shows(&world, Code::ObjectsLost).await);
     assert!(world.get("a").await.unwrap() == bytes(1, 100));
@@ -452,7 +452,7 @@ async fn attach_does_not_claim_the_damaged_disk_of_another_backend() {
 }
 
 async fn is_told(world: &World, words: &str) -> bool {
-    let problems = admin_service(world).status().await.unwrap().problems;
+    let problems = admin_service(world).status().await.problems;
     problems.iter().any(|problem| problem.what.contains(words))
 }
 

@@ -65,7 +65,7 @@ async fn facts_of<'a>(world: &'a World, service: &AdminService) -> Facts<'a> {
 
 /// Whether the status has the code. Also checks that it counts as a problem only if it is one.
 pub(super) async fn shows(world: &World, code: Code) -> bool {
-    let (status, health) = admin_service(world).assess().await.unwrap();
+    let (status, health) = admin_service(world).assess().await;
     let findings = health.assessment.unwrap().findings;
     let Some(found) = findings.iter().find(|found| found.code == code.name()) else {
         return false;

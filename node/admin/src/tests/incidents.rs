@@ -25,7 +25,7 @@ async fn an_incident_is_told_until_it_is_dismissed() {
         let mut problems = status.problems.into_iter();
         problems.any(|problem| problem.what.contains("invariant violations"))
     };
-    assert!(told(admin_service.status().await.unwrap()));
+    assert!(told(admin_service.status().await));
 
     let ann = Admin::Certified("ann".to_owned());
     let unknown = admin_service.dismiss_incident(&ann, "1.2.3".to_owned()).await;
@@ -35,7 +35,7 @@ async fn an_incident_is_told_until_it_is_dismissed() {
         assert_eq!(dismissed.unwrap(), incident);
     }
     assert_eq!(admin_service.incidents().await.unwrap(), []);
-    assert!(!told(admin_service.status().await.unwrap()));
+    assert!(!told(admin_service.status().await));
     drop(admin_service);
     world.finish().await;
 }

@@ -65,7 +65,7 @@ async fn garbage_says_at_each_step_why_it_waits() {
     control(&world, "collect", JobAction::Pause).await.unwrap();
     assert_held(&world, "collect: paused, asked for by ann").await;
     assert!(shows(&world, Code::JobPaused).await);
-    let problems = admin_service(&world).status().await.unwrap().problems;
+    let problems = admin_service(&world).status().await.problems;
     assert!(
         problems
             .iter()

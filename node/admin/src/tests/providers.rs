@@ -10,7 +10,7 @@ async fn spent_read_budget_lowers_survival_but_is_no_loss() {
     world.put("k", &bytes(1, 100_000)).await.unwrap();
     for (egress, survivable) in [(1_000_000, 1), (50_000, 0)] {
         world.limit_egress(0, egress);
-        let (_, health) = admin_service(&world).assess().await.unwrap();
+        let (_, health) = admin_service(&world).assess().await;
         assert_eq!(health.survivable_backend_failures, Some(survivable));
         assert_eq!(health.under_replicated_blobs, 0);
     }

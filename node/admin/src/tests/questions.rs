@@ -117,7 +117,7 @@ async fn a_node_of_one_leads_and_is_well() {
     let world = World::new().await;
     let admin_service = admin_service(&world);
     world.jobs.send_report().await;
-    let status = admin_service.status().await.unwrap();
+    let status = admin_service.status().await;
     assert_eq!(status.leader.as_deref(), Some("node-1"));
     assert_eq!(status.problems, []);
     let [node] = status.nodes.try_into().unwrap();

@@ -74,7 +74,7 @@ async fn a_new_cluster_is_at_the_newest_level_and_has_nothing_to_raise() {
     };
     assert_eq!((node.oldest_level, node.newest_level), (1, newest));
     assert_eq!(admin_service.finalize_upgrade(&admin).await.unwrap(), upgrade);
-    assert_eq!(admin_service.status().await.unwrap().feature_level, newest);
+    assert_eq!(admin_service.status().await.feature_level, newest);
     drop(admin_service);
     world.finish().await;
 }
