@@ -1,6 +1,6 @@
 //! Merges a file with the managed settings that are saved in `cluster.settings_file`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Map, Value as Json, json};
@@ -13,7 +13,8 @@ use crate::schema::tree::{Origin, Section, Value};
 use crate::schema::{Form, RootKeys, Scope};
 use crate::settings::managed::{FileSource, SavedCluster};
 use crate::{
-    ClusterSettings, Config, JoinConfig, NodeConfig, Problem, Problems, Secret, TokenSource, Warning,
+    ClusterSettings, Config, JoinConfig, NodeConfig, PeerConfig, Problem, Problems, Secret, TokenSource,
+    Warning,
 };
 
 /// Completes `config` from `cluster.settings_file`, and records what its own file sets.
@@ -47,13 +48,10 @@ pub(super) fn complete(
             )]
         };
         file.saved = SavedCluster::read(path, secret_file).map_err(unusable)?;
-        let saved = &file.saved;
-        if saved.is_founded {
-            // Founders move and leave. An address that an operator has entered since still applies.
-            cluster
-                .peers
-                .retain(|peer| saved.founders.get(peer.name.as_str()) != Some(&peer.addr));
+        if file.saved.is_founded {
+            drop_unedited_peers(&mut cluster.peers, &mut file.saved.founders);
         }
+        let saved = &file.saved;
         if let Some(token) = &saved.join_token {
             cluster.join = Some(JoinConfig {
                 token: TokenSource::Text(Secret::new(token.clone())),
@@ -76,6 +74,15 @@ pub(super) fn complete(
     }));
     config.cluster.file = Arc::new(file);
     Ok(())
+}
+
+/// Drops the entries that `init` wrote, because founders move and leave. An entry that an operator has edited applies.
+/// It also leaves `founders`, which the node saves, so that a later edit back to the first address applies too.
+fn drop_unedited_peers(peers: &mut Vec<PeerConfig>, founders: &mut BTreeMap<String, String>) {
+    peers.retain(|peer| founders.get(peer.name.as_str()) != Some(&peer.addr));
+    for peer in peers {
+        founders.remove(peer.name.as_str());
+    }
 }
 
 /// The settings for use without a cluster: the saved ones, with what has changed in the file since they were saved.
@@ -191,6 +198,24 @@ oidc:
             is_founded: true,
             file_keys: Some(file_keys.clone()),
             ..SavedCluster::default()
+        }
+    }
+
+    #[test]
+    fn a_peer_can_move_back_to_its_first_address() {
+        let mut founders = BTreeMap::from([("a".to_owned(), "first:9100".to_owned())]);
+        for (addr, kept) in [
+            ("first:9100", 0),
+            ("first:9100", 0),
+            ("second:9100", 1),
+            ("first:9100", 1),
+        ] {
+            let mut peers = vec![PeerConfig {
+                name: "a".parse().unwrap(),
+                addr: addr.to_owned(),
+            }];
+            drop_unedited_peers(&mut peers, &mut founders);
+            assert_eq!(peers.len(), kept, "{addr}");
         }
     }
 

@@ -25,7 +25,7 @@ pub struct SavedCluster {
     pub settings: String,
     /// Peer addresses by node name.
     pub members: BTreeMap<String, String>,
-    /// What `init` wrote to `cluster.peers`.
+    /// What `init` wrote to `cluster.peers`, without the entries that an operator has edited since.
     pub founders: BTreeMap<String, String>,
     /// Whether the cluster exists.
     pub is_founded: bool,
