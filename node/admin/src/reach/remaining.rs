@@ -109,7 +109,7 @@ fn compare(old: &AccessState<'_>, new: &AccessState<'_>, changed: &Changed) -> R
         // The right to create a bucket lasts as the ownership of it.
         let lost_creation = !creation_sources(old, before).is_subset(&creation_sources(new, after));
         let mut is_narrowed = lost_creation;
-        let mut kept: BTreeMap<AccessSource, Vec<String>> = BTreeMap::new();
+        let mut kept: BTreeMap<(AccessSource, Certainty), Vec<String>> = BTreeMap::new();
         for bucket in &buckets {
             if raft_time::monotonic() > deadline {
                 is_complete = false;
@@ -129,7 +129,7 @@ fn compare(old: &AccessState<'_>, new: &AccessState<'_>, changed: &Changed) -> R
             is_narrowed |= had.iter().any(|reach| is_reduced(reach, &has));
             let mut sources = remaining_sources(&had, &has);
             if lost_creation && has.iter().any(|reach| reach.source == AccessSource::Owner) {
-                sources.insert(AccessSource::Owner);
+                sources.insert(AccessSource::Owner, Certainty::Unconditional);
             }
             for source in sources {
                 kept.entry(source)
@@ -140,10 +140,9 @@ fn compare(old: &AccessState<'_>, new: &AccessState<'_>, changed: &Changed) -> R
         if is_narrowed {
             warnings.extend(service_account_warning(new, after));
         }
-        warnings.extend(
-            kept.iter()
-                .filter_map(|(source, names)| access_warning(new, after, source, names)),
-        );
+        warnings.extend(kept.iter().filter_map(|((source, certainty), names)| {
+            access_warning(new, after, source, *certainty, names)
+        }));
     }
     if !is_complete || warnings.len() > MAX_WARNINGS {
         warnings.truncate(MAX_WARNINGS);
@@ -196,19 +195,30 @@ fn is_reduced(had: &Reach, has: &[Reach]) -> bool {
     has_new_deny || !lost_permissions(had, has).is_empty()
 }
 
-/// The sources that still give something that another one has stopped giving.
-fn remaining_sources(had: &[Reach], has: &[Reach]) -> BTreeSet<AccessSource> {
-    let mut sources = BTreeSet::new();
+/// Whether remaining access depends on the conditions or exceptions of an Allow. The stronger sorts first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Certainty {
+    Unconditional,
+    Conditional,
+}
+
+/// The sources that still give part of what was taken away. That includes the narrowed source itself.
+fn remaining_sources(had: &[Reach], has: &[Reach]) -> BTreeMap<AccessSource, Certainty> {
+    let mut sources = BTreeMap::new();
     for old in had {
         let mut lost = lost_permissions(old, has);
         // The grants of unrelated folders share the right to view the bucket's settings.
         lost.retain(|permission| !permission.key_actions().is_empty());
         for now in has {
-            if now.source != old.source
-                && now.keys.overlaps(&old.keys)
+            if now.keys.overlaps(&old.keys)
                 && lost.iter().any(|permission| now.permissions.contains(permission))
             {
-                sources.insert(now.source.clone());
+                let certainty = sources
+                    .entry(now.source.clone())
+                    .or_insert(Certainty::Conditional);
+                if !now.is_conditional {
+                    *certainty = Certainty::Unconditional;
+                }
             }
         }
     }
@@ -219,11 +229,16 @@ fn access_warning(
     state: &AccessState<'_>,
     holder: &Holder,
     source: &AccessSource,
+    certainty: Certainty,
     buckets: &[String],
 ) -> Option<String> {
     let first = buckets.first()?;
+    let keeps = match certainty {
+        Certainty::Unconditional => "keeps",
+        Certainty::Conditional => "may keep conditional",
+    };
     Some(format!(
-        "{} keeps access to {} through {}; to end it for {first}, {}",
+        "{} {keeps} access to {} through {}; to end it for {first}, {}",
         wording::label(holder),
         short_list(buckets),
         wording::source(source),

@@ -113,6 +113,38 @@ async fn each_revocation_names_what_remains() {
 }
 
 #[tokio::test]
+async fn a_narrowed_source_is_named_with_its_certainty() {
+    let (_world, admin) = cluster().await;
+    admin.create_user(request(ann_with(&[]))).await.unwrap();
+    change(&admin, "policy", "read", |change| {
+        change.create = true;
+        change.new_version = Some(policy("s3:GetObject", "bucket/*"));
+    })
+    .await;
+    change(&admin, "user", "ann", |user| {
+        user.attach.push("read".to_owned());
+    })
+    .await;
+    let narrower = policy("s3:GetObject", "bucket/docs/*");
+    let mut conditional: serde_json::Value = serde_json::from_str(&narrower).unwrap();
+    conditional["Statement"][0]["Condition"] = json!({"IpAddress": {"aws:SourceIp": "10.0.0.0/8"}});
+    for (document, expected) in [
+        (narrower, Some("user ann keeps")),
+        (conditional.to_string(), Some("user ann may keep conditional")),
+        (policy("s3:GetObject", "bucket/other/*"), None),
+    ] {
+        let warned = change(&admin, "policy", "read", |change| {
+            change.new_version = Some(document);
+        })
+        .await;
+        let found = warned
+            .lines()
+            .find_map(|line| line.split_once(" access to bucket through"));
+        assert_eq!(found.map(|(start, _)| start), expected, "{warned}");
+    }
+}
+
+#[tokio::test]
 async fn creators_are_reported_as_owners() {
     let (_world, admin) = cluster().await;
     admin.create_user(request(ann_with(&[]))).await.unwrap();
