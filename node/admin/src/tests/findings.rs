@@ -3,19 +3,26 @@
 use std::time::Duration;
 
 use api_admin::port::Error;
+use futures_util::TryStreamExt;
+use node_cluster::backup::SealedReader;
 use node_common::ScrubMode;
 use node_common::findings::{Code, Finding};
 use node_planner::repair::{Hold, Obstacle};
-use node_storage::jobs::JobId;
+use node_storage::jobs::{JobId, Progress};
 use node_storage::node_report::{About, Drift, JobReport};
+use node_storage::replicas::ListedBackend;
 use node_storage::testing::{Options, TestBody, World, bytes};
+use prost::Message;
 use raft::View;
-use raft_machine::queries;
+use raft_machine::{job_rows, queries};
+use raft_types::IncarnationCounter;
+use raft_types::commands::EndQuarantine;
+use raft_types::current::Command;
 use raft_types::records::BackendState;
+use raft_types::rules::JobRow;
 
 use super::admin_service;
 use super::status::{assess, of, received, seat};
-use crate::census::Caller;
 use crate::census::Caller;
 use crate::status::health::Findings;
 use crate::status::{Facts, Tables};
@@ -73,6 +80,25 @@ pub(super) async fn shows(world: &World, code: Code) -> bool {
     let is_counted = status.problems.iter().any(|problem| problem.what == found.what);
     assert_eq!(is_counted, code.is_problem(), "{found:?}");
     true
+}
+
+/// Whether the cluster's checks give the code, once `change` has modified the facts.
+pub(super) async fn finds(
+    world: &World,
+    service: &AdminService,
+    code: Code,
+    change: impl FnOnce(&mut Facts<'_>),
+) -> bool {
+    let census = service
+        .census
+        .get(&world.metadata, Caller::Operator)
+        .await
+        .unwrap();
+    let mut facts = facts_of(world, service).await;
+    change(&mut facts);
+    let view = world.metadata.local();
+    let list = Findings::of(service, &view, &facts, Ok(census.as_deref()), Ok(None)).list;
+    list.iter().any(|found| found.code == code)
 }
 
 #[test]
@@ -318,4 +344,102 @@ async fn a_full_quota_clears_when_it_is_raised() {
         assert_eq!(shows(&world, Code::QuotaFull).await, quota == 100);
     }
     world.finish().await;
+}
+
+#[tokio::test]
+async fn skipped_objects_are_reported_until_a_clean_conversion() {
+    let world = World::new().await;
+    for failed in [1, 0] {
+        let mut progress = Progress::default();
+        progress.walk.failed = failed;
+        for job in [JobId::EncryptExisting, JobId::DecryptExisting] {
+            let row = JobRow::Job(job.name());
+            let save = job_rows::replace(&world.metadata.local(), row, progress.encode_to_vec()).unwrap();
+            world.metadata.execute(save).await.unwrap();
+        }
+        assert_eq!(shows(&world, Code::ConversionIncomplete).await, failed > 0);
+    }
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_missing_offsite_copy_is_reported_while_repair_is_held() {
+    let world = World::with(Options::two_copies()).await;
+    world.change_policy(|policy| {
+        policy.replication.factor = 1;
+        policy.backends[1].domain = Some(ListedBackend::OFFSITE.to_owned());
+    });
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    let service = admin_service(&world);
+    let hold: Cause = |facts| facts.own.1.jobs.push(held_repair(Hold::Offsite.to_string()));
+    assert!(finds(&world, &service, Code::OffsiteBlocked, hold).await);
+    assert!(!finds(&world, &service, Code::OffsiteBlocked, |_| {}).await);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn cluster_time_is_reported_while_it_leads_the_clocks() {
+    let world = World::new().await;
+    world.clock.set_ahead(Duration::from_hours(2));
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    for hours in [0, 2] {
+        world.clock.set_ahead(Duration::from_hours(hours));
+        assert_eq!(shows(&world, Code::ClusterTimeAhead).await, hours == 0);
+    }
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_old_quarantine_is_reported_until_it_ends() {
+    let old = World::new().await;
+    let service = admin_service(&old);
+    let pieces: Vec<_> = service
+        .backup
+        .stream()
+        .await
+        .unwrap()
+        .try_collect()
+        .await
+        .unwrap();
+    let backup = pieces.concat();
+    let mut copy = SealedReader::new(&backup[..], &service.agreement.secret).unwrap();
+    let world = Box::pin(old.next_life(&mut copy, 0, Options::default())).await;
+    old.shutdown().await;
+
+    let service = admin_service(&world);
+    let now_ms = world.metadata.agreed_now().0;
+    let is_reported_after = |days: u64| {
+        finds(&world, &service, Code::QuarantineOverdue, move |facts| {
+            facts.now_ms = now_ms + days * 86_400_000;
+        })
+    };
+    assert!(!is_reported_after(13).await);
+    assert!(is_reported_after(15).await);
+    let end = EndQuarantine {
+        incarnation: IncarnationCounter(1),
+    };
+    world.metadata.execute(Command::EndQuarantine(end)).await.unwrap();
+    assert!(!is_reported_after(15).await);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_listed_disk_needs_its_node_and_a_finished_removal() {
+    let world = World::new().await;
+    let service = admin_service(&world);
+    let settings =
+        super::file("backends: [{name: memory-1, type: memory}, {name: d, type: node, node: n9, path: /d}]");
+    Box::pin(service.agreement.reach(&settings)).await.unwrap();
+    let join: Cause = |facts| facts.nodes.push(super::status::node(9));
+    assert!(finds(&world, &service, Code::NodeNotMember, |_| {}).await);
+    assert!(!finds(&world, &service, Code::NodeNotMember, join).await);
+    for state in [BackendState::Removed, BackendState::Active] {
+        let found = finds(&world, &service, Code::DiskRemovalUnfinished, |facts| {
+            facts.own.1.is_managed = true;
+            facts.backends[0].1.name = "d".parse().unwrap();
+            facts.backends[0].1.state = state;
+        });
+        assert_eq!(found.await, state == BackendState::Removed);
+    }
+    world.shutdown().await;
 }

@@ -11,12 +11,15 @@ use api_admin::proto::{
 };
 use api_s3::port::{Caller, SessionError};
 use node_cluster::settings::agreement::Agreement;
+use node_common::findings::Code::{AccessKeyExpiring, AccessKeyUnreadable};
+use node_crypto::ClusterSecret;
 use node_storage::objects::{Access, AccessPolicy, CreateBuckets, ReadGranted, SessionRequest};
 use node_storage::testing::{Options, World};
 use raft_types::MillisUtc;
 use raft_types::records::{Action, AdminRole};
 use tonic::{Code, Request};
 
+use super::findings::finds;
 use super::{admin_service, file};
 use crate::{Administrator, roles};
 
@@ -390,4 +393,45 @@ async fn exposed_key_manages_no_keys() {
     );
     let owner = node.caller(&other).await;
     service.delete_own_key(&owner, &key.access_key_id).await.unwrap();
+}
+
+#[tokio::test]
+async fn expiring_key_is_reported_until_its_user_is_deleted() {
+    const DAY_MS: u64 = 86_400_000;
+    let fixture = Fixture::new().await;
+    let world = &fixture.world;
+    let service = admin_service(world);
+    let end = world.metadata.agreed_now().0 + 90 * DAY_MS;
+    fixture
+        .create_key(CreateAccessKeyRequest {
+            expires_ms: Some(end),
+            ..unlimited()
+        })
+        .await;
+    let is_reported_at = |now_ms: u64| {
+        finds(world, &service, AccessKeyExpiring, move |facts| {
+            facts.now_ms = now_ms;
+        })
+    };
+    assert!(!is_reported_at(end - 15 * DAY_MS).await);
+    assert!(is_reported_at(end - DAY_MS).await);
+    fixture.delete_user(USER).await.unwrap();
+    assert!(!is_reported_at(end - DAY_MS).await);
+    fixture.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn key_of_another_secret_is_reported_until_its_user_is_deleted() {
+    let fixture = Fixture::new().await;
+    let world = &fixture.world;
+    fixture.create_key(unlimited()).await;
+    let mut service = admin_service(world);
+    assert!(!finds(world, &service, AccessKeyUnreadable, |_| {}).await);
+    let other = node_storage::testing::bytes(2, 32);
+    let other = ClusterSecret::new(other.as_ref().try_into().unwrap()).unwrap();
+    Arc::get_mut(&mut service.agreement).unwrap().secret = Arc::new(other);
+    assert!(finds(world, &service, AccessKeyUnreadable, |_| {}).await);
+    fixture.delete_user(USER).await.unwrap();
+    assert!(!finds(world, &service, AccessKeyUnreadable, |_| {}).await);
+    fixture.world.shutdown().await;
 }

@@ -168,6 +168,21 @@ mod tests {
     }
 
     #[test]
+    fn an_expiring_admin_certificate_is_a_problem() {
+        for own_problem in [Some("it expires".to_owned()), None] {
+            let is_expiring = own_problem.is_some();
+            let healthy = three_nodes(Vec::new());
+            let report = Report::new(healthy.status, healthy.health, own_problem);
+            assert_eq!(report.status.problems.len(), usize::from(is_expiring));
+            let findings = report.health.unwrap().assessment.unwrap().findings;
+            assert_eq!(
+                findings[0].code == Code::AdminCertificateExpiring.name(),
+                is_expiring
+            );
+        }
+    }
+
+    #[test]
     fn a_healthy_status_fits_in_15_lines() {
         let text = three_nodes(Vec::new()).text(true);
         assert!(text.lines().count() <= 15, "{text}");

@@ -267,6 +267,8 @@ impl Shipper {
             .is_none_or(|time| time <= raft_time::monotonic())
         {
             let failure = self.survey_if_due(progress, position).await.err();
+            // A failed survey stays due. Otherwise the retry could skip it, and clear the problem.
+            progress.has_surveyed &= failure.is_none();
             progress.survey_after = failure
                 .as_ref()
                 .map(|_| raft_time::monotonic() + 5 * LONGEST_DELAY);

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use futures_util::TryStreamExt;
 use node_backend::Operation;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
+use node_common::findings::Code;
 use node_crypto::{ClusterSecret, SEALED_OVERHEAD};
+use node_storage::jobs::BackgroundTask;
 use node_storage::testing::{World, bytes, until};
 use raft_machine::{job_rows, queries};
 use raft_types::rules::JobRow;
@@ -304,12 +306,60 @@ async fn a_failed_survey_reports_its_error_and_no_drain() {
     let world = World::new().await;
     let damage = job_rows::replace(&world.metadata.local(), JobRow::RestoreFloor, vec![0xff_u8]).unwrap();
     world.metadata.execute(damage).await.unwrap();
-    Box::pin(eager_shipper(&world).step()).await.unwrap();
+    let shipper = eager_shipper(&world);
+    Box::pin(shipper.step()).await.unwrap();
+    assert!(!shipper.progress.lock().await.has_surveyed, "it must stay due");
+    assert!(world.local_status.is_set(Code::BackupUpkeepFailing));
     let problems = world.local_status.describe(0, 0).problems.concat();
     assert!(
         problems.contains("restore-floor") && !problems.contains("drain"),
         "{problems}"
     );
+
+    let repair = job_rows::replace(&world.metadata.local(), JobRow::RestoreFloor, Vec::<u8>::new()).unwrap();
+    world.metadata.execute(repair).await.unwrap();
+    Box::pin(eager_shipper(&world).step()).await.unwrap();
+    assert!(!world.local_status.is_set(Code::BackupUpkeepFailing));
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn refused_backups_are_reported_until_one_succeeds() {
+    let world = World::new().await;
+    let status = &world.local_status;
+    let mut task = Arc::new(eager_shipper(&world)).task();
+    Box::pin(task.step()).await.unwrap();
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    let script = &world.backends[0].script;
+    script.on(
+        Operation::Put,
+        When::Always,
+        Fault::FailBefore(|| node_backend::ErrorKind::Denied),
+    );
+    for _ in 0..6 {
+        let error = Box::pin(task.step()).await.unwrap_err();
+        task.show_failure(status, Some(&error.to_string()));
+    }
+    assert!(status.is_set(Code::BackupRefused));
+    assert!(status.is_set(Code::BackupFailing));
+
+    script.end_all();
+    Box::pin(task.step()).await.unwrap();
+    task.show_failure(status, None);
+    assert!(!status.is_set(Code::BackupRefused));
+    assert!(!status.is_set(Code::BackupFailing));
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn backups_are_degraded_while_no_named_backend_is_active() {
+    let world = World::new().await;
+    for (backend, is_degraded) in [("absent", true), ("memory-1", false)] {
+        let mut shipper = eager_shipper(&world);
+        shipper.config.backends = Some(vec![backend.to_owned()]);
+        Box::pin(Arc::new(shipper).task().step()).await.unwrap();
+        assert_eq!(world.local_status.is_set(Code::BackupDegraded), is_degraded);
+    }
     world.shutdown().await;
 }
 

@@ -155,6 +155,7 @@ mod tests {
             "{}",
             note.what
         );
+        assert_eq!(note.code, Code::LoginsDiffer);
         assert!(!note.code.is_problem());
     }
 

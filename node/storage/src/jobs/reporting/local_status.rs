@@ -144,6 +144,12 @@ impl LocalNodeStatus {
         }
     }
 
+    /// Whether the code is set, even if its delay has not passed.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn is_set(&self, code: Code) -> bool {
+        self.problems.lock().keys().any(|(set, _)| *set == code)
+    }
+
     fn findings_at(&self, now: Instant) -> Vec<Finding> {
         let problems = self.problems.lock();
         let due = problems.iter().filter(|(_, (from, _))| *from <= now);

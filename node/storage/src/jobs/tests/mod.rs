@@ -6,6 +6,7 @@ mod coded_sources;
 mod collecting;
 mod discarding;
 mod expiry_clock;
+mod findings;
 mod history;
 mod lifecycle;
 mod looping;

@@ -4,12 +4,14 @@ mod receiver;
 mod rules;
 
 use node_common::Webhook;
+use node_common::findings::Code;
 use raft_machine::queries;
 use raft_types::records::EventQueueRecord;
 use serde_json::Value;
 
 use super::running_job::RunningJob;
 use crate::jobs::notify::Notify;
+use crate::jobs::tests::findings::{assert_set_while_leading, step_until};
 use crate::testing::{World, bytes, until};
 use receiver::Receiver;
 
@@ -197,4 +199,17 @@ async fn redirects_stay_on_the_server() {
     assert_eq!(sizes(&receiver.accepted(), "k"), [1]);
     assert!(other.accepted().is_empty());
     world.finish().await;
+}
+
+#[tokio::test]
+async fn failing_webhook_is_reported_until_it_is_removed() {
+    let failing = Receiver::start().await;
+    failing.fail_next(usize::MAX);
+    let world = world_with(vec![failing.webhook()]).await;
+    write(&world, "k", 1).await;
+    let mut job = Notify::default();
+    assert_set_while_leading(&world, &mut job, Code::WebhookFailing).await;
+    world.change_policy(|policy| policy.automation.webhooks.clear());
+    step_until(&world, &mut job, Code::WebhookFailing, false).await;
+    world.shutdown().await;
 }

@@ -2,6 +2,7 @@
 
 use api_s3::documents::notification::{NotificationRule, NotificationRules};
 use api_s3::port::Versioning;
+use node_common::findings::Code;
 use raft_machine::{feed, queries};
 use raft_types::BucketId;
 use raft_types::current::{Command, DocumentKind};
@@ -14,7 +15,9 @@ use tokio::sync::watch;
 use super::{Receiver, RunningJob, world_with, write};
 use crate::jobs::deliver::Deliver;
 use crate::jobs::garbage::trim_feeds::TrimFeeds;
-use crate::jobs::scheduling::runner::run_once;
+use crate::jobs::scheduling::runner::{Job, run_once};
+use crate::jobs::tests::findings::{assert_set_while_leading, step_until};
+use crate::jobs::tests::scanned_rows::turn;
 use crate::objects::DeliveryStatus;
 use crate::testing::{World, until};
 
@@ -151,6 +154,12 @@ async fn evicted_events_are_counted() {
     deliver(&world, &["hook"]).await;
     assert_eq!(received(&receiver), ["k3"]);
     assert_eq!(status(&world, "hook").dropped, 2);
+
+    let mut job = Deliver::default();
+    Box::pin(job.step(&mut turn(&world))).await.unwrap();
+    assert!(world.local_status.is_set(Code::EventsDropped));
+    Box::pin(job.stand_by(&mut turn(&world))).await.unwrap();
+    assert!(!world.local_status.is_set(Code::EventsDropped));
     world.finish().await;
 }
 
@@ -202,4 +211,18 @@ async fn metadata_is_found_by_a_public_id() {
     deliver(&world, &["minio"]).await;
     assert!(receiver.accepted()[0]["Records"][0]["s3"]["object"]["contentType"].is_string());
     world.finish().await;
+}
+
+#[tokio::test]
+async fn failing_target_is_reported_until_it_accepts() {
+    let world = world_with(Vec::new()).await;
+    let receiver = target(&world, "hook").await;
+    receiver.fail_next(usize::MAX);
+    set_rules(&world, &[("hook", "")]).await;
+    write(&world, "k", 1).await;
+    let mut job = Deliver::default();
+    assert_set_while_leading(&world, &mut job, Code::TargetFailing).await;
+    receiver.fail_next(0);
+    step_until(&world, &mut job, Code::TargetFailing, false).await;
+    world.shutdown().await;
 }

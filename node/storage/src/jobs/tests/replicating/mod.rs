@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use api_s3::documents::replication::ReplicationRules;
 use api_s3::port::Versioning;
+use node_common::findings::Code;
 use raft_machine::{RecoveryHold, queries, replication};
 use raft_types::commands::{ChangeObject, ExpireObjects, ExpireTarget, ObjectChange, TagSet};
 use raft_types::current::{Command, DocumentKind, Outcome};
@@ -29,6 +30,7 @@ use tokio::sync::watch;
 use super::running_job::RunningJob;
 use crate::jobs::replicate_buckets::ReplicateBuckets;
 use crate::jobs::scheduling::runner;
+use crate::jobs::tests::findings::{assert_set_while_leading, step_until};
 use crate::objects::export;
 use crate::replication::{Link, Verification, is_retried};
 use crate::testing::{Options, TestBody, World, bytes, until};
@@ -529,5 +531,18 @@ async fn named_key_must_be_granted_and_enabled() {
     keys.enable_named(&name, true).await.unwrap();
     source.step().await;
     assert_eq!(source.there.sizes("a"), [1]);
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn refused_version_is_reported_until_it_arrives() {
+    let source = Source::new().await;
+    source.there.state.lock().refused_size = Some(1);
+    source.write("a", &[1]).await;
+    let code = Code::ReplicationFailing;
+    assert_set_while_leading(&source.world, &mut ReplicateBuckets::default(), code).await;
+    source.there.state.lock().refused_size = None;
+    source.step().await;
+    step_until(&source.world, &mut ReplicateBuckets::default(), code, false).await;
     source.world.shutdown().await;
 }

@@ -1,5 +1,6 @@
 //! Versions whose named key is destroyed, or missing from their metadata.
 
+use node_common::findings::Code;
 use raft_types::MillisUtc;
 use raft_types::commands::{CopyReference, NewObject};
 use raft_types::current::Command;
@@ -7,6 +8,7 @@ use raft_types::named_key::{DEFAULT_KEY, Grantee, KeyName, MIN_WAIT};
 
 use super::Source;
 use crate::jobs::encryption::named_keys::DestroyKeys;
+use crate::jobs::tests::findings::{assert_set_while_leading, step_until};
 use crate::jobs::tests::scanned_rows::rows_of_step;
 use crate::keys::named::NamedKeyError;
 use crate::testing::{bytes, log};
@@ -96,5 +98,21 @@ async fn another_store_uses_its_own_default_key() {
     source.step().await;
     let encryption = ("x-amz-server-side-encryption", "aws:kms".to_owned());
     assert_eq!(source.there.version("a", 0).object_headers, [encryption]);
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(debug_assertions), ignore = "needs the fake system clock")]
+async fn blocked_destruction_is_reported_until_it_is_cancelled() {
+    let (source, name) = Box::pin(source_with_key()).await;
+    let world = &source.world;
+    world.keys.schedule_destruction(&name, MIN_WAIT).await.unwrap();
+    super::clocks::retain(&source, MillisUtc(4_000_000_000_000)).await;
+    world.clock.install();
+    world.clock.set_ahead(2 * MIN_WAIT);
+    let mut job = DestroyKeys::default();
+    assert_set_while_leading(world, &mut job, Code::KeyDestructionBlocked).await;
+    world.keys.cancel_destruction(&name).await.unwrap();
+    step_until(world, &mut job, Code::KeyDestructionBlocked, false).await;
     source.world.shutdown().await;
 }

@@ -1,0 +1,50 @@
+//! The status codes that jobs set and clear.
+
+use std::time::Duration;
+
+use node_common::findings::Code;
+
+use super::scanned_rows::turn;
+use crate::jobs::backends::watch_backends::ProbeBackends;
+use crate::jobs::scheduling::runner::Job;
+use crate::testing::World;
+
+/// Steps the job until the code is set or clear, as `is_set` says.
+pub(super) async fn step_until(world: &World, job: &mut impl Job, code: Code, is_set: bool) {
+    let mut turn = turn(world);
+    let steps = async {
+        while world.local_status.is_set(code) != is_set {
+            job.step(&mut turn).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let outcome = tokio::time::timeout(Duration::from_secs(30), Box::pin(steps)).await;
+    assert!(outcome.is_ok(), "{code:?}: is_set never became {is_set}");
+}
+
+/// Checks that the job sets the code, clears it when the node stops leading, and sets it when it leads again.
+pub(super) async fn assert_set_while_leading(world: &World, job: &mut impl Job, code: Code) {
+    assert!(!world.local_status.is_set(code), "{code:?}");
+    step_until(world, job, code, true).await;
+    Box::pin(job.stand_by(&mut turn(world))).await.unwrap();
+    assert!(!world.local_status.is_set(code), "{code:?}");
+    step_until(world, job, code, true).await;
+}
+
+#[tokio::test]
+async fn a_slow_backend_is_reported_while_it_is_a_provider() {
+    let world = World::new().await;
+    let attached = world.attached.get(world.backends[0].id).unwrap();
+    let mut job = ProbeBackends::default();
+    for is_provider in [true, false] {
+        world.change_policy(|policy| {
+            policy.breaker.enabled = true;
+            policy.backends[0].is_provider = is_provider;
+        });
+        for _ in 0..3 {
+            attached.provider.lock().time_write(Duration::from_secs(100));
+        }
+        step_until(&world, &mut job, Code::ProviderFailing, is_provider).await;
+    }
+    world.shutdown().await;
+}
