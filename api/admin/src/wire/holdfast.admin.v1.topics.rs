@@ -2168,6 +2168,9 @@ pub struct BackendSpace {
     /// The owner of a node disk.
     #[prost(string, optional, tag = "8")]
     pub node: ::core::option::Option<::prost::alloc::string::String>,
+    /// An opaque id, equal for backends on one file system. Unset if unknown.
+    #[prost(string, optional, tag = "9")]
+    pub file_system: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Generated client implementations.
 pub mod cluster_client {

@@ -29,7 +29,6 @@ mod writes;
 pub use bucket::bucket_limits::MAX_BUCKETS;
 pub use bucket::feed::DeliveryStatus;
 pub use bucket::publish::{UNRECORDED_WEBSITE_ADVICE, may_have_lost_website, website_revision};
-pub(crate) use bucket::rule_cache;
 pub use encryption::kms::{default_key_name, key_state};
 pub(crate) use encryption::rewrite::{RewriteError, StoredBody};
 pub(crate) use errors::state_fault;
