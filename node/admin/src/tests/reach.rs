@@ -155,7 +155,7 @@ async fn creators_are_reported_as_owners() {
     .await;
     assert!(warned.contains("creator owns"), "{warned}");
     change(&admin, "user", "ann", |user| {
-        user.attach.push("create".to_owned())
+        user.attach.push("create".to_owned());
     })
     .await;
     set_owner(&admin, "ann").await;
@@ -183,7 +183,7 @@ async fn service_accounts_are_named_with_their_parent() {
     assert_eq!(access_of_ann(&admin).await.service_accounts, ["LAPTOP"]);
 
     change(&admin, "user", "LAPTOP", |user| {
-        user.remove_tags.push("minio-parent".to_owned())
+        user.remove_tags.push("minio-parent".to_owned());
     })
     .await;
     assert!(access_of_ann(&admin).await.service_accounts.is_empty());

@@ -184,7 +184,7 @@ fn find_secret(path: &Path) -> PathBuf {
 }
 
 fn read_key_file(path: &Path) -> io::Result<Secret> {
-    let text = node_config::read_text(&find_secret(path), MAX_KEY_FILE_BYTES)?;
+    let text = node_config::read_text(find_secret(path), MAX_KEY_FILE_BYTES)?;
     if text.trim().lines().count() != 1 {
         return Err(io::Error::other("it must hold one line of at most 4 KiB"));
     }
