@@ -119,6 +119,22 @@ fn a_folder_of_release_0_5_keeps_its_settings() {
 }
 
 #[test]
+fn a_folder_of_release_0_5_can_turn_protection_on() {
+    let machine = Machine::new();
+    fs::create_dir(machine.path("data")).unwrap();
+    fs::write(machine.path("data/STANDALONE"), "").unwrap();
+    let running = machine.start(SERVE, &[]);
+    let mut status = machine.command("admin --data-dir data/metadata status");
+    let text = String::from_utf8(status.output().unwrap().stdout).unwrap();
+    assert!(text.contains("#protect-a-serve-dir-folder"), "{text}");
+    stop(running);
+
+    fs::write(machine.path("data/STANDALONE"), "2\n").unwrap();
+    let _running = machine.start(SERVE, &[]);
+    assert_eq!(machine.backup_keys()["restore_window"], "24h");
+}
+
+#[test]
 fn a_master_key_applies_after_an_apply_and_is_then_required() {
     let machine = Machine::new();
     let running = machine.start(SERVE, &[]);

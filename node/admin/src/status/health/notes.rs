@@ -10,11 +10,20 @@ use raft_types::records::BackendState;
 
 use super::Findings;
 
+/// `serve DIR` has no file in which to set node keys.
+const STANDALONE_ADVICE: &str = "; `serve DIR` takes its master key from HOLDFAST_MASTER_KEY_FILE, see \
+    docs/guides/production.md#protect-a-serve-dir-folder";
+
 impl Findings<'_> {
     /// Runs last, because most notes follow from the figures of the other checks.
     pub(super) fn notes(&mut self) {
         let protection = self.protection();
-        self.list.extend(protection.note());
+        if let Some(mut note) = protection.note() {
+            if self.service.config.lock().cluster.file.is_standalone {
+                note.what.push_str(STANDALONE_ADVICE);
+            }
+            self.list.push(note);
+        }
         self.list.extend(of_figures(&self.health));
         if protection.scrubs {
             self.scrubbed_providers();
