@@ -10,6 +10,7 @@ use node_cluster::enrollment::bundle::{
 };
 use node_cluster::enrollment::{Member, check_path};
 use node_cluster::renewal::DAYS;
+use node_common::human::printable;
 use node_config::tls::shut_out::FENCE;
 use node_config::{Loader, SavedCluster, merge};
 use node_crypto::ClusterSecret;
@@ -85,6 +86,13 @@ fn remove(config: &mut Value, section: &str, keys: &[&str]) {
     if let Some(section) = config.get_mut(section).and_then(Value::as_object_mut) {
         section.retain(|key, _| !keys.contains(&key.as_str()));
     }
+}
+
+/// The path of the S3 certificate, unless that is the node certificate.
+fn separate_s3_certificate(config: &Value) -> Option<&str> {
+    let file = config.pointer("/server/tls/cert_file")?;
+    let is_separate = config.pointer("/cluster/tls/cert_file") != Some(file);
+    file.as_str().filter(|_| is_separate)
 }
 
 impl Machine {
@@ -239,6 +247,14 @@ impl Machine {
                 *value = json!(format!("{}:{}", host_of(member), address.port()));
             }
         }
+        if let Some(file) = separate_s3_certificate(&config) {
+            eprintln!(
+                "holdfast: the S3 certificate {} is not copied, so this machine serves its node certificate; install \
+                 yours, and set server.tls.cert_file and server.tls.key_file in {}",
+                printable(file),
+                self.config_file().display()
+            );
+        }
         if config.pointer("/server/tls").is_some() {
             set(&mut config, "server.tls.cert_file", self.key_path(CERTIFICATE)?);
             set(&mut config, "server.tls.key_file", self.key_path(KEY)?);
@@ -362,4 +378,23 @@ fn keep_if_different(path: &Path, contents: &str) -> Result<(), Error> {
         eprintln!("holdfast: kept the old file as {}", kept.display());
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_separate_s3_certificate_is_named() {
+        let tls = |file: &str| json!({"tls": {"cert_file": file}});
+        for (server, cluster, expected) in [
+            (tls("/s3.crt"), tls("/node.crt"), Some("/s3.crt")),
+            (tls("/s3.crt"), Value::Null, Some("/s3.crt")),
+            (tls("/node.crt"), tls("/node.crt"), None),
+            (json!({"tls": {}}), Value::Null, None),
+        ] {
+            let config = json!({"server": server, "cluster": cluster});
+            assert_eq!(separate_s3_certificate(&config), expected, "{config}");
+        }
+    }
 }
