@@ -25,14 +25,19 @@ pub(super) fn apply(
         "only a user can join a group",
     )?;
     set_attributes(change, &mut entity)?;
-    remove(&mut entity.groups, &change.leave, "group", |name| name)?;
-    remove(&mut entity.attached, &change.detach, "attached policy", |name| {
-        name
-    })?;
-    remove(&mut entity.grants, &change.revoke, "grant of", |grant| {
+    remove(change, &mut entity.groups, &change.leave, "group", |name| name)?;
+    remove(
+        change,
+        &mut entity.attached,
+        &change.detach,
+        "attached policy",
+        |name| name,
+    )?;
+    remove(change, &mut entity.grants, &change.revoke, "grant of", |grant| {
         &grant.place
     })?;
     remove(
+        change,
         &mut entity.documents,
         &change.remove_documents,
         "document",
@@ -136,12 +141,30 @@ fn check_document(text: &str) -> Result<(), Error> {
     Ok(())
 }
 
-fn remove<T>(items: &mut Vec<T>, names: &[String], what: &str, id: fn(&T) -> &String) -> Result<(), Error> {
+fn remove<T>(
+    change: &EntityChange,
+    items: &mut Vec<T>,
+    names: &[String],
+    what: &str,
+    id: fn(&T) -> &String,
+) -> Result<(), Error> {
     for name in names {
         let index = items.iter().position(|item| id(item) == name);
-        items.remove(index.ok_or_else(|| Error::NotFound(format!("it has no {what} {name:?}")))?);
+        items.remove(index.ok_or_else(|| missing(change, what, name))?);
     }
     Ok(())
+}
+
+/// A user may have the access in another way, such as through a group or a membership.
+fn missing(change: &EntityChange, what: &str, name: &str) -> Error {
+    let holder = &change.name;
+    let fact = format!("{} {holder} has no {what} {name:?}", change.kind);
+    if change.kind != EntityKind::User.name() {
+        return Error::NotFound(fact);
+    }
+    Error::NotFound(format!(
+        "{fact}; to see where its access comes from, run `holdfast admin access users show {holder}`"
+    ))
 }
 
 fn put<T>(items: &mut Vec<T>, new: T, id: fn(&T) -> &String) {

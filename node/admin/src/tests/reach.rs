@@ -113,6 +113,16 @@ async fn each_revocation_names_what_remains() {
 }
 
 #[tokio::test]
+async fn revoking_a_missing_grant_names_the_listing() {
+    let (_world, admin) = cluster().await;
+    admin.create_user(request(ann_with(&["bucket"]))).await.unwrap();
+    let revoke = EntityChange::new("user", "ann", |user| user.revoke.push("bucket".to_owned()));
+    let refused = admin.change_entity(request(revoke)).await.unwrap_err();
+    assert_eq!(refused.code(), tonic::Code::NotFound);
+    assert!(refused.message().contains("access users show ann"), "{refused}");
+}
+
+#[tokio::test]
 async fn a_narrowed_source_is_named_with_its_certainty() {
     let (_world, admin) = cluster().await;
     admin.create_user(request(ann_with(&[]))).await.unwrap();
