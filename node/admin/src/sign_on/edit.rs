@@ -1,6 +1,7 @@
 //! Edits one issuer or role in the settings document. The configuration schema validates the result.
 
 use api_admin::port::Error;
+use node_common::url_origin;
 use node_config::{ClusterSettings, OidcSettings, REDACTED};
 use serde_json::{Map, Value as Json, json};
 
@@ -134,7 +135,7 @@ impl Edit {
         }
     }
 
-    /// The change for the audit log, without the client secret.
+    /// The change for the audit log, without the client secret and the parts of a URL that can hold a token.
     pub(super) fn summary(&self) -> String {
         let (verb, mut keys) = match self {
             Self::Add(keys) => ("add", keys.clone()),
@@ -143,6 +144,11 @@ impl Edit {
         };
         if let Some(secret) = keys.get_mut("client_secret") {
             *secret = REDACTED.into();
+        }
+        for name in ["jwks_url", "internal_url"] {
+            if let Some(Json::String(url)) = keys.get_mut(name) {
+                *url = format!("{}/{REDACTED}", url_origin(url));
+            }
         }
         format!("{verb} {}", Json::Object(keys))
     }
@@ -182,6 +188,18 @@ fn escaped(value: &Json) -> Json {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn summary_shows_only_the_origin_of_a_url() {
+        for name in ["jwks_url", "internal_url"] {
+            let keys = Keys::from_iter([(name.to_owned(), json!("https://id.test/canary?canary"))]);
+            let summary = Edit::Add(keys).summary();
+            assert!(
+                summary.contains("https://id.test") && !summary.contains("canary"),
+                "{summary}"
+            );
+        }
+    }
 
     #[test]
     fn summary_hides_the_secret() {
