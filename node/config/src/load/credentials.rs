@@ -47,7 +47,8 @@ fn find(keys: &[Key], section: &Json, path: &str) -> Vec<(String, Secret)> {
 fn is_credential(key: &Key, text: &str) -> bool {
     match key.form {
         Form::Secret => !HARMLESS.contains(&key.name),
-        Form::Url => text.contains(['@', '?']),
+        // A key set is public, and its query often names an application, which an operator cannot replace.
+        Form::Url => key.name != "jwks_url" && text.contains(['@', '?']),
         _ => false,
     }
 }
@@ -55,6 +56,12 @@ fn is_credential(key: &Key, text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_url_of_a_key_set_does_not_count() {
+        let settings = serde_json::json!({"oidc": {"issuers": [{"jwks_url": "https://a/keys?appid=1"}]}});
+        assert!(find(ROOT, &settings, "").is_empty());
+    }
 
     #[test]
     fn a_url_counts_if_it_has_a_login_or_a_query() {
