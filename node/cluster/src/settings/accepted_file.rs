@@ -125,8 +125,9 @@ impl Agreement {
         let Some((earlier, mut inherited)) = earlier else {
             return Ok(InheritedKeys::default());
         };
-        inherited.add(&earlier);
-        inherited.prune(&self.present()?.1.to_json()?, &own.to_json()?);
+        let file = own.to_json()?;
+        inherited.add(&earlier, &file);
+        inherited.prune(&self.present()?.1.to_json()?, &file);
         Ok(inherited)
     }
 
