@@ -204,7 +204,7 @@ impl Node {
                 }
             }
             if let Some(path) = crate::container::data_dir(Path::new("/")) {
-                return Ok(Transport::Local(path));
+                return Ok(self.local(path));
             }
             let installed = Path::new(CONFIG_DIR).join(CONFIG_FILE);
             if installed.try_exists().is_ok_and(|exists| !exists) {
