@@ -13,6 +13,8 @@ fn start(files: &str, proxy_host: &str, arguments: &str) -> (String, String) {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, "").unwrap();
     }
+    fs::create_dir_all(folder.path().join("proc/self")).unwrap();
+    fs::write(folder.path().join("proc/self/mounts"), files).unwrap();
     let root = folder.path().canonicalize().unwrap().display().to_string();
     let below_root = |text: &str| text.replace(" /", &format!(" {root}/"));
     let script = below_root(include_str!("../../../deploy/container/entrypoint"))
@@ -67,6 +69,8 @@ fn files_and_volumes_are_used_or_named() {
             "serve /data",
             "volume /var/lib/holdfast",
         ),
+        ("data.mounted data/objects/.holdfast", "serve /data", ""),
+        ("root/.minio/certs.mounted", default, ".minio is ignored"),
         ("data.mounted data/other", default, "volume /data"),
         ("data.mounted var/lib/holdfast.mounted", default, "volume /data"),
         ("data.mounted var/lib/holdfast/metadata", default, "volume /data"),
@@ -110,6 +114,8 @@ fn minios_arguments_are_translated() {
             "serve /other --address :1",
             "volume /data",
         ),
+        ("serve --address :1 /a", "serve /a --address :1", "volume /data"),
+        ("serve --address=:1 /a", "serve /a --address=:1", "volume /data"),
         ("server /data --console-address :9001", usual, "/ui/ on port 9000"),
         ("minio server --address=:1 /data", "serve /data --address :1", ""),
         ("server --quiet /data", usual, "--quiet is ignored"),

@@ -214,3 +214,11 @@ fn a_foreign_directory_is_untouched() {
     assert!(refusal(&folder, &[KEY, SECRET]).contains("empty directory"));
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
 }
+
+#[test]
+fn a_lost_marker_is_named_and_not_recreated() {
+    let folder = TempDir::new().unwrap();
+    fs::create_dir_all(folder.path().join("objects/.holdfast")).unwrap();
+    assert!(refusal(&folder, &[KEY, SECRET]).contains("no file STANDALONE"));
+    assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
+}

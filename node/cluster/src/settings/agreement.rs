@@ -45,7 +45,7 @@ pub enum SettingsError {
     /// The settings could not be sealed or opened.
     #[error(
         "the cluster settings are encrypted with a different secret than this node's: copy \
-         `cluster.secret` from another node"
+         `cluster.secret` from another node, or from an unpacked recovery kit"
     )]
     Secret(#[source] SealError),
     /// The settings could not be sealed.

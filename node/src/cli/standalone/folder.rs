@@ -96,6 +96,13 @@ fn require_empty(dir: &Path) -> io::Result<()> {
              Holdfast on another volume, and copy the objects from MinIO as docs/guides/switching.md describes",
         ));
     }
+    if dir.join(OBJECTS).join(".holdfast").exists() {
+        return Err(io::Error::other(format!(
+            "it holds a node's objects, but no file {MARKER}. If that node has a configuration file, start it with \
+             --config. If it last ran as `serve DIR`, create {MARKER} there with the content `2`, or empty if release \
+             0.5.0 or earlier created the directory"
+        )));
+    }
     let unfinished_marker = format!("{MARKER}.{UNFINISHED}");
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
