@@ -16,6 +16,7 @@ use node_config::{Loader, SavedCluster, merge};
 use node_crypto::ClusterSecret;
 use node_crypto::keys::held;
 use node_server::pki::{Authority, Existing, Subject, write_file};
+use rustix::process::geteuid;
 use serde_json::{Value, json};
 
 use super::{Error, Machine, variables};
@@ -330,8 +331,15 @@ impl Machine {
             0o640,
             Existing::Replace,
         )?;
-        let group = Some(fs::metadata(&self.state_dir)?.gid());
-        chown(&file, None, group)?;
+        let owner = fs::metadata(&self.state_dir)?;
+        let group = Some(owner.gid());
+        let changed = chown(&file, None, group);
+        if changed.is_err() && may_keep_files(geteuid().as_raw(), owner.uid()) {
+            // The file's group is not the intended one.
+            fs::set_permissions(&file, fs::Permissions::from_mode(0o600))?;
+            return Ok(());
+        }
+        changed?;
         if fs::metadata(&self.config_dir)?.mode() & 0o011 == 0 {
             chown(&self.config_dir, None, group)?;
             fs::set_permissions(&self.config_dir, fs::Permissions::from_mode(0o750))?;
@@ -349,11 +357,14 @@ impl Machine {
     fn hand_over(&self, path: &Path) -> Result<(), Error> {
         let owner = fs::metadata(&self.state_dir)?;
         let changed = chown(path, Some(owner.uid()), Some(owner.gid()));
+        if may_keep_files(geteuid().as_raw(), owner.uid()) {
+            return Ok(());
+        }
         Ok(changed.map_err(|error| format!("cannot change the owner of {}: {error}", path.display()))?)
     }
 
     fn advise(&self, member: &Member) -> Result<(), Error> {
-        if fs::metadata(&self.state_dir)?.uid() == 0 {
+        if fs::metadata(&self.state_dir)?.uid() == 0 && geteuid().is_root() {
             eprintln!(
                 "holdfast: {} belongs to root, so only root can run this node; the package creates it for the user holdfast",
                 self.state_dir.display()
@@ -380,6 +391,12 @@ fn keep_if_different(path: &Path, contents: &str) -> Result<(), Error> {
     Ok(())
 }
 
+/// Whether the state directory's `owner` can read the files of `user` even if handing them over fails. It fails on a
+/// container's volume whose owner or group is root.
+fn may_keep_files(user: u32, owner: u32) -> bool {
+    owner == user || owner == 0
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -396,5 +413,13 @@ mod tests {
             let config = json!({"server": server, "cluster": cluster});
             assert_eq!(separate_s3_certificate(&config), expected, "{config}");
         }
+    }
+
+    #[test]
+    fn only_another_unprivileged_owner_needs_the_handover() {
+        assert!(may_keep_files(1000, 1000));
+        assert!(may_keep_files(1000, 0));
+        assert!(!may_keep_files(1000, 999));
+        assert!(!may_keep_files(0, 999));
     }
 }
