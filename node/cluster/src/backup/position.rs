@@ -82,6 +82,10 @@ pub struct Position {
     /// When that file was written.
     #[prost(uint64, tag = "21")]
     pub(crate) interim_ms: u64,
+    /// How many files of the newest backup the last full scrub could not read. It is stored with `scrubbed_ms`, because
+    /// that keeps a new leader from repeating the scrub.
+    #[prost(uint64, tag = "22")]
+    pub(crate) unread_files: u64,
 }
 
 impl Position {
@@ -167,6 +171,7 @@ mod tests {
             pruned_until_ms: 19,
             interim_next: 20,
             interim_ms: 21,
+            unread_files: 22,
             rewind_index: 40,
         };
         assert_eq!(
@@ -174,7 +179,7 @@ mod tests {
             [
                 8, 1, 16, 2, 24, 3, 32, 4, 40, 5, 48, 6, 58, 1, 7, 64, 1, 72, 9, 80, 10, 90, 1, 11, 96, 12,
                 104, 13, 112, 14, 120, 15, 128, 1, 16, 138, 1, 1, 17, 144, 1, 1, 152, 1, 19, 160, 1, 20, 168,
-                1, 21, 192, 2, 40
+                1, 21, 176, 1, 22, 192, 2, 40
             ]
         );
     }

@@ -9,7 +9,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use node_backend::Operation;
 use node_backend::meter::{cost, housekeeping};
-use node_common::findings::Code;
 use node_common::names;
 use node_server::lifecycle::{AssembleError as Error, chain};
 use node_storage::jobs::Allowance;
@@ -51,7 +50,7 @@ pub(super) struct Scrub {
     /// Whether every backend was listed. Otherwise a damaged file may have another copy.
     knows_all_copies: bool,
     /// The files of the newest backup of which no copy could be read.
-    unread: usize,
+    unread: u64,
     continuation: Option<Continuation>,
     allowance: Allowance,
 }
@@ -131,14 +130,7 @@ impl Shipper {
         }
         if scrub.is_finished() && scrub.extent == Extent::All {
             position.scrubbed_ms = self.now_ms();
-            let problem = (scrub.unread > 0).then(|| {
-                format!(
-                    "{} files of the newest metadata backup could not be read back; check the backends and \
-                     housekeeping.share, then run `holdfast admin jobs run backup`",
-                    scrub.unread
-                )
-            });
-            self.status.set_problem(Code::BackupUnreadable, problem);
+            position.unread_files = scrub.unread;
         }
         if position != before {
             position.save(&self.backup.metadata).await?;
@@ -178,7 +170,7 @@ impl Shipper {
         let Some((bytes, continuation)) = intact else {
             let is_lost = scrub.knows_all_copies && damaged.len() == copies.len();
             let is_newest = scrub.is_newest(&name);
-            scrub.unread += usize::from(is_newest && !is_lost);
+            scrub.unread += u64::from(is_newest && !is_lost);
             return Ok(!is_lost);
         };
         scrub.continuation = continuation;

@@ -156,6 +156,14 @@ impl Shipper {
             )
         });
         self.status.set_problem(Code::BackupRefused, refusal);
+        let unread = (self.backup.metadata.leads() && position.unread_files > 0).then(|| {
+            format!(
+                "{} files of the newest metadata backup could not be read back; check the backends and \
+                 housekeeping.share, then run `holdfast admin jobs run backup`",
+                position.unread_files
+            )
+        });
+        self.status.set_problem(Code::BackupUnreadable, unread);
         let wait = Duration::from_millis(position.affordable_ms.saturating_sub(self.now_ms()));
         let is_far_behind = !wait.is_zero()
             && changed.is_some_and(|changed| {
@@ -192,7 +200,6 @@ impl Shipper {
             *progress = Progress::default();
             self.ledger.clear();
             self.status.set_problem(Code::BackupUpkeepFailing, None);
-            self.status.set_problem(Code::BackupUnreadable, None);
             return Ok(());
         }
         let shipped = Box::pin(self.ship(&mut progress)).await;
@@ -463,6 +470,7 @@ impl Shipper {
             since_ms: position.since_ms,
             pruned_until_ms: position.pruned_until_ms,
             scrubbed_ms: position.scrubbed_ms,
+            unread_files: position.unread_files,
             log_lost_until: position.log_lost_until,
             lost_snapshots: std::mem::take(&mut position.lost_snapshots),
             ..snapshot

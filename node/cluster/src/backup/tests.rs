@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::Arc;
 
@@ -348,6 +349,34 @@ async fn refused_backups_are_reported_until_one_succeeds() {
     task.show_failure(status, None);
     assert!(!status.is_set(Code::BackupRefused));
     assert!(!status.is_set(Code::BackupFailing));
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_new_leader_reports_an_unreadable_backup() {
+    let world = World::new().await;
+    let shipper = eager_shipper(&world);
+    Box::pin(shipper.step()).await.unwrap();
+    let snapshot = archive::Name {
+        incarnation: world.identity.incarnation.counter.0,
+        index: 1,
+        end: 1,
+        number: 0,
+        kind: archive::Kind::Last,
+    };
+    let without_copy = BTreeMap::from([(snapshot, Vec::new())]);
+    for (files, is_unreadable) in [(without_copy, true), (BTreeMap::new(), false)] {
+        let mut pass = scrub::Scrub::new(scrub::Extent::All, files, false);
+        Box::pin(shipper.scrub_some(&mut pass)).await.unwrap();
+        if is_unreadable {
+            // A new leader has only the metadata. Its first snapshot is no proof that reads work.
+            world.local_status.set_problem(Code::BackupUnreadable, None);
+            world.put("k", &bytes(1, 100)).await.unwrap();
+        }
+        let mut successor = Arc::new(eager_shipper(&world)).task();
+        Box::pin(successor.step()).await.unwrap();
+        assert_eq!(world.local_status.is_set(Code::BackupUnreadable), is_unreadable);
+    }
     world.shutdown().await;
 }
 
