@@ -19,7 +19,7 @@ use node_storage::jobs::{BackgroundTask, BackupOutage, Backups, LocalNodeStatus,
 use node_storage::replicas::Backends;
 use node_storage::replicas::markers::Conflict;
 use prost::Message;
-use raft::{LogSegment, View};
+use raft::{ExecuteError, LogSegment, View};
 use raft_machine::{Fault, queries};
 use raft_time::{Age as _, ExponentialBackoff, spawn_blocking};
 use raft_types::BackendId;
@@ -279,15 +279,25 @@ impl Shipper {
             progress.survey_after = failure
                 .as_ref()
                 .map(|_| raft_time::monotonic() + 5 * LONGEST_DELAY);
-            let problem = failure.map(|error| {
-                format!(
-                    "cannot finish checking and pruning the metadata backups: {}",
-                    chain(&*error)
-                )
-            });
-            self.status.set_problem(Code::BackupUpkeepFailing, problem);
+            self.report_survey(failure);
         }
         Ok(())
+    }
+
+    /// A failed commit says nothing about the backup files, and its report would outlast the lost quorum by minutes.
+    pub(super) fn report_survey(&self, failure: Option<Error>) {
+        let problem = match failure {
+            Some(error) if error.is::<ExecuteError>() => {
+                tracing::warn!(%error, "cannot record the survey of the metadata backups");
+                return;
+            }
+            Some(error) => Some(format!(
+                "cannot finish checking and pruning the metadata backups: {}",
+                chain(&*error)
+            )),
+            None => None,
+        };
+        self.status.set_problem(Code::BackupUpkeepFailing, problem);
     }
 
     async fn write_log_if_due(

@@ -325,6 +325,20 @@ async fn a_failed_survey_reports_its_error_and_no_drain() {
 }
 
 #[tokio::test]
+async fn a_failed_commit_neither_raises_nor_clears_the_upkeep_problem() {
+    let world = World::new().await;
+    let shipper = eager_shipper(&world);
+    let unknown = raft::ExecuteError::Unknown { number: 1 };
+    shipper.report_survey(Some(unknown.clone().into()));
+    assert!(!world.local_status.is_set(Code::BackupUpkeepFailing));
+
+    shipper.report_survey(Some("cannot list the files".into()));
+    shipper.report_survey(Some(unknown.into()));
+    assert!(world.local_status.is_set(Code::BackupUpkeepFailing));
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn refused_backups_are_reported_until_one_succeeds() {
     let world = World::new().await;
     let status = &world.local_status;
