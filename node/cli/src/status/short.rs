@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use api_admin::port::{ClusterStatus, NodeStatus};
 use api_admin::proto::{Assessment, BackendSpace, Health};
+use node_common::findings::Code;
 
 use super::{Form, findings, survival};
 use crate::show::{UNKNOWN, role};
@@ -21,18 +22,21 @@ pub(super) fn render(status: &ClusterStatus, health: &Health, assessment: &Asses
     summary.extend_from_slice(&assessment.summary);
     let mut sections = vec![summary.join("\n")];
     if !status.nodes.is_empty() {
-        sections.push(nodes(status, health));
+        sections.push(nodes(status, health, assessment));
     }
     sections.extend(other_backends(&status.nodes, &health.spaces));
     sections.push(findings(status, Some(assessment), Form::Short));
     sections.join("\n\n")
 }
 
-fn nodes(status: &ClusterStatus, health: &Health) -> String {
+fn nodes(status: &ClusterStatus, health: &Health, assessment: &Assessment) -> String {
     let mut rows = table(&["NODE", "ROLE", "VERSION", "S3", ">STORED", ">FREE"]);
     for node in &status.nodes {
-        // Only a leader knows which nodes are reachable.
-        let is_away = status.leader.is_some() && !node.reachable;
+        // Only a leader knows which nodes are reachable. One that has lost its majority still reports them.
+        let is_reported = assessment.findings.iter().any(|found| {
+            found.code == Code::PeerUnreachable.name() && found.node.as_ref() == Some(&node.name)
+        });
+        let is_away = is_reported || (status.leader.is_some() && !node.reachable);
         let state = if is_away { "unreachable" } else { role(node.role) };
         let report = node.report.as_ref();
         let disks: Vec<_> = health.spaces.iter().filter(|space| owns(node, space)).collect();
@@ -104,6 +108,24 @@ fn size(size: Option<u64>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn without_a_leader_only_reported_nodes_are_unreachable() {
+        let mut status = ClusterStatus::default();
+        for name in ["a", "b"] {
+            status.nodes.push(NodeStatus {
+                name: name.to_owned(),
+                ..NodeStatus::default()
+            });
+        }
+        let mut found = crate::status::finding(Code::PeerUnreachable, String::new());
+        found.node = Some("b".to_owned());
+        let mut assessment = Assessment::default();
+        assessment.findings.push(found);
+        let shown = nodes(&status, &Health::default(), &assessment);
+        let away: Vec<_> = shown.lines().map(|line| line.contains("unreachable")).collect();
+        assert_eq!(away, [false, false, true], "{shown}");
+    }
 
     #[test]
     fn a_shared_file_system_counts_once() {
