@@ -98,7 +98,7 @@ fn content(status: &ClusterStatus, redundancy: &Health, parts: Parts) -> Markup 
             (tile("Metadata backup", status.backup_age_ms.map_or_else(|| "None".to_owned(), |age| format!("{} ago", span(age))), "Automatic or manual"))
         }
         (or_notice("The traffic is unknown", parts.activity.map(|activity| traffic(&activity))))
-        (card_with("Nodes", parts.invite_form, table("Nodes", &["Node", "Role", "S3 address", "Version", "Uptime", ">Log lag", ">Free disk"], html! {
+        (card_with("Nodes", parts.invite_form, table("Nodes", &["Node", "Role", "S3 address", "Version", "Uptime", ">Log lag", ">Free for metadata"], html! {
             @for node in &status.nodes { (row(node)) }
         })))
         (or_notice("The invitations are unknown", parts.invited))
