@@ -38,8 +38,9 @@ async fn request(access: &BackendAccess, node: &NodeName, request: Request) -> R
 /// Fails if the node is down, or its keys are supplied or unwritable.
 pub async fn probe(access: &BackendAccess, node: &NodeName) -> Result<Participant, Error> {
     let pem = request(access, node, Request::Certificate).await?;
-    let found = participant(&CertificateDer::from_pem_slice(pem.as_bytes())?);
-    Ok(found
+    let certificate = CertificateDer::from_pem_slice(pem.as_bytes())
+        .map_err(|error| format!("its node.crt is not a PEM certificate ({error}); restore that file"))?;
+    Ok(participant(&certificate)
         .filter(|found| found.name == *node)
         .ok_or("its node.crt belongs to another node")?)
 }
