@@ -255,3 +255,29 @@ async fn a_named_key_is_managed_and_outlasts_a_sealed_vault() {
     client.get("/one/secret").await.expect(403);
     cluster.assert_no_orphans().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_named_key_is_reported_while_vault_refuses_to_unwrap_it() {
+    let Some(vault) = Vault::start().await else { return };
+    vault.run("write -f transit/keys/tenant");
+    let store = Store::fs("disk");
+    let mut cluster = prepare(1, &store, &vault.section(&vault.token())).await;
+    cluster.run_all().await;
+    fill(&cluster.client(0)).await;
+    admin(&cluster, 0, "keys named create acme --transit-key tenant").expect(0);
+
+    cluster.node_mut(0).stop().await;
+    vault.run("write -f transit/keys/tenant/rotate");
+    vault.run("write transit/keys/tenant/config min_decryption_version=2");
+    cluster.run_all().await;
+    let code = until_problem(cluster.node(0), "cannot unwrap 1 named key").await;
+    assert_eq!(code, "named-key-locked");
+
+    vault.run("write transit/keys/tenant/config min_decryption_version=1");
+    wait::until_true("the unwrapped key", Duration::from_secs(90), || {
+        let status = admin(&cluster, 0, "status");
+        status.out.contains("leader ") && !status.out.contains(&code)
+    })
+    .await;
+    cluster.assert_no_orphans().await;
+}

@@ -3,8 +3,8 @@
 use std::fs;
 use std::os::unix::fs::chown;
 
-use cluster_tests::machine::{Machine, grown, refusal};
-use cluster_tests::tools;
+use cluster_tests::machine::{Machine, PATIENCE, grown, refusal};
+use cluster_tests::{tools, wait};
 use serde_json::json;
 
 use crate::operations::machines::{fill, read_all};
@@ -119,4 +119,87 @@ async fn a_disk_that_is_emptied_under_an_idle_node_is_reported() {
         .until_finding("backend-not-attached", "disks replace node-2")
         .await;
     first.until_status("0 backend failures").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unwritable_settings_file_is_reported_until_it_is_saved() {
+    let ([machine], _) = grown().await;
+    let file = machine.path("etc/keys/cluster.settings");
+    // The node may save the file between the two calls.
+    wait::until_true("a directory in place of the file", PATIENCE, || {
+        fs::remove_file(&file).is_ok() && fs::create_dir(&file).is_ok()
+    })
+    .await;
+    machine
+        .change_settings(|settings| settings["disk_reserve"] = json!(1 << 28))
+        .expect(0);
+    machine
+        .until_finding("settings-not-saved", "Is a directory")
+        .await;
+
+    fs::remove_dir(&file).unwrap();
+    machine.until_healthy().await;
+    assert!(file.is_file());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disk_cache_that_does_not_fit_is_reported() {
+    let ([mut machine], _) = grown().await;
+    let status = machine.admin("status --json").json();
+    if status["nodes"][0]["report"]["disk_free"].as_u64().unwrap() > 1 << 42 {
+        // Even the largest cache would fit.
+        return;
+    }
+    machine.process = None;
+    let folder = machine.path("cache");
+    let cache = format!(
+        "cache: {{enabled: true, dir: {}, disk_size: 4TiB}}",
+        folder.display()
+    );
+    machine.configure("backup:\n", &format!("{cache}\nbackup:\n"));
+    machine.serve();
+    machine.until_finding("disk-cache-off", "cache.disk_size").await;
+
+    machine.process = None;
+    machine.configure("4TiB", "128MiB");
+    machine.serve();
+    machine.until_healthy().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_a_damaged_and_overdue_certificate_is_reported_until_replaced() {
+    let mut machine = Machine::new("one");
+    machine.init("");
+    let originals = ["node.crt", "node.key", "ca.key"].map(|name| {
+        let path = machine.path(&format!("etc/keys/{name}"));
+        (fs::read(&path).unwrap(), path)
+    });
+    tools::succeed(&mut machine.command("pki issue one --dir etc/keys --out short --days 60"));
+    for kind in ["crt", "key"] {
+        fs::copy(
+            machine.path(&format!("short/one.{kind}")),
+            machine.path(&format!("etc/keys/node.{kind}")),
+        )
+        .unwrap();
+    }
+    fs::write(machine.path("etc/keys/ca.key"), "unusable").unwrap();
+    machine.serve();
+    machine.until_admin("users list").await;
+    fs::write(machine.path("etc/keys/node.crt"), "unusable").unwrap();
+    machine.until_finding("certificate-rejected", "node.crt").await;
+    machine.until_finding("renewal-overdue", "ca_key_file").await;
+
+    for (contents, path) in originals {
+        fs::write(path, contents).unwrap();
+    }
+    machine.until_healthy().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_rotation_names_the_damaged_certificate() {
+    let ([machine], _) = grown().await;
+    fs::write(machine.path("etc/keys/node.crt"), "unusable").unwrap();
+    let rotate = format!("keys rotate-master --kit {}", machine.path("kit").display());
+    let message = machine.admin(&rotate).expect(1).words;
+    assert!(message.contains("node.crt is not a PEM"), "{message}");
 }

@@ -528,3 +528,12 @@ async fn slow_sse_c_objects_only_warn_in_a_switch() {
         .await
         .expect(200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_a_stopped_standby_is_reported_until_it_returns() {
+    let (primary, mut standby, _) = paired().await;
+    standby.process = None;
+    primary.until_finding("site-pair-unhealthy", "other site").await;
+    standby.serve();
+    primary.until_healthy().await;
+}

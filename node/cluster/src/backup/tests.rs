@@ -10,6 +10,7 @@ use node_crypto::{ClusterSecret, SEALED_OVERHEAD};
 use node_storage::jobs::BackgroundTask;
 use node_storage::testing::{World, bytes, until};
 use raft_machine::{job_rows, queries};
+use raft_types::commands::{ControlJob, JobChange};
 use raft_types::rules::JobRow;
 
 use super::seal::SealedPieces;
@@ -442,5 +443,36 @@ async fn the_log_is_backed_up_while_a_snapshot_is_written() {
         "{after:?}"
     );
     drop(shipper);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_unreadable_backup_is_reported_until_it_is_read_back() {
+    let world = World::new().await;
+    let shipper = eager_shipper(&world);
+    Box::pin(shipper.step()).await.unwrap();
+    let script = &world.backends[0].script;
+    script.add(Rule {
+        operation: Some(Operation::Get),
+        key: KeyFilter::Contains("backups/".to_owned()),
+        when: When::Always,
+        fault: Fault::FailBefore(|| node_backend::ErrorKind::Denied),
+    });
+    for is_unreadable in [true, false] {
+        let run = raft_types::current::Command::ControlJob(ControlJob {
+            job: position::JOB.to_owned(),
+            change: JobChange::Run,
+        });
+        world.metadata.execute(run).await.unwrap();
+        until("a pass over the backups", || async {
+            let outcome = Box::pin(shipper.step()).await;
+            let is_reported = world.local_status.is_set(Code::BackupUnreadable);
+            (is_reported == is_unreadable)
+                .then_some(())
+                .ok_or(format!("{outcome:?}"))
+        })
+        .await;
+        script.end_all();
+    }
     world.shutdown().await;
 }

@@ -7,11 +7,12 @@ use std::time::Duration;
 use api_s3::port::WriteConditions;
 use node_backend::fault::{Fault, When};
 use node_backend::{BodyMemory, ErrorKind, Operation};
+use node_common::findings::Code;
 use raft_machine::{history, queries};
 use raft_types::BucketId;
 use raft_types::commands::{DeleteObjects, DeleteTarget};
 use raft_types::current::{Command, Outcome};
-use raft_types::history::{HistoryChange, HistoryRecord, Window};
+use raft_types::history::{CreateSnapshot, DeleteSnapshot, HistoryChange, HistoryRecord, Schedule, Window};
 use raft_types::limits::CONFIRM_ROWS;
 use tokio::sync::watch;
 
@@ -559,4 +560,42 @@ async fn a_new_upload_waits_while_history_exceeds_the_quota() {
     served(&world, world.create_upload("new", None)).await;
     assert!(step(&world).await.shortened.is_some());
     world.finish().await;
+}
+
+#[tokio::test]
+async fn a_scheduled_snapshot_whose_name_is_taken_is_reported() {
+    let world = World::new().await;
+    let id = bucket(&world);
+    let apply = async |change: HistoryChange| {
+        let outcome = Box::pin(world.metadata.execute(Command::history(id, change))).await;
+        assert_eq!(outcome.unwrap(), Outcome::Done);
+    };
+    let deletion = || {
+        let (name, snapshot) = history::snapshots(&world.metadata.local(), id).unwrap().remove(0);
+        DeleteSnapshot {
+            name,
+            position: snapshot.at.position,
+        }
+    };
+    let schedule = Schedule {
+        monthly: 1,
+        ..Schedule::default()
+    };
+    apply(HistoryChange::SetSchedule(schedule)).await;
+    step(&world).await;
+    let manual = CreateSnapshot {
+        name: deletion().name,
+        at: None,
+        expires: None,
+        is_scheduled: false,
+    };
+    apply(HistoryChange::DeleteSnapshot(deletion())).await;
+    apply(HistoryChange::CreateSnapshot(manual)).await;
+    step(&world).await;
+    assert!(world.local_status.is_set(Code::HistoryFailing));
+
+    apply(HistoryChange::DeleteSnapshot(deletion())).await;
+    step(&world).await;
+    assert!(!world.local_status.is_set(Code::HistoryFailing));
+    world.shutdown().await;
 }
