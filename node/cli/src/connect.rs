@@ -109,7 +109,8 @@ pub enum ConnectError {
 fn local_advice(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused => {
-            "; no node is running there. Check the directory, and the service with `systemctl status holdfast`"
+            "; no node is running there. Check the directory, and the service with `systemctl status holdfast`. \
+             A process that only passes through has no admin socket"
         }
         io::ErrorKind::PermissionDenied => "; run this as root, or as the user of the service",
         _ => "",

@@ -229,15 +229,21 @@ fn what_the_guide_of_certificates_tells_to_type_ends_in_files_that_a_check_accep
     .unwrap();
     let private = fs::Permissions::from_mode(0o600);
     fs::set_permissions(root.path("holdfast.yaml"), private).unwrap();
-    let scripts = blocks(&guide, "sh");
+    let mut scripts = blocks(&guide, "sh");
     assert!(scripts.len() >= 4);
+    // A node reads a renewed certificate without a reload.
+    let renewal = scripts
+        .iter_mut()
+        .find(|script| script.contains("--out pki/nodes --force"));
+    renewal.unwrap().push_str("holdfast config check holdfast.yaml\n");
     let ran = root.shell(&root.below(&scripts.concat())).output().unwrap();
     let (said, words) = (
         String::from_utf8(ran.stdout).unwrap(),
         String::from_utf8(ran.stderr).unwrap(),
     );
     assert!(ran.status.success(), "{said}\n{words}");
-    assert_eq!(said, "systemctl reload holdfast\nok\n".repeat(4), "{words}");
+    let reloads = "systemctl reload holdfast\nok\n".repeat(3);
+    assert_eq!(said, format!("ok\n{reloads}"), "{words}");
     assert!(!words.contains("warning"), "{words}");
     for (path, expected) in [
         ("etc/holdfast/keys/node.key", 0o640),

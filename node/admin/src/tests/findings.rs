@@ -379,7 +379,11 @@ async fn a_missing_offsite_copy_is_reported_while_repair_is_held() {
 
 #[tokio::test]
 async fn cluster_time_is_reported_while_it_leads_the_clocks() {
-    let world = World::new().await;
+    let options = Options {
+        bounded_expiry: true,
+        ..Options::default()
+    };
+    let world = World::with(options).await;
     world.clock.set_ahead(Duration::from_hours(2));
     world.put("k", &bytes(1, 100)).await.unwrap();
     for hours in [0, 2] {

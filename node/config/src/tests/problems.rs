@@ -346,8 +346,13 @@ fn control_characters_from_the_file_are_escaped() {
         problems_beside_minimal(r#""\e[2J\nxyzzy\u202e": 1"#),
         [r"\u{1b}[2J\nxyzzy\u{202e}: is not a known key"]
     );
+    // A malformed reference may be part of a secret, so it is not quoted at all.
+    let found = problems(r#"node_name: "${\e[2J}""#).concat();
+    assert!(
+        found.starts_with("node_name: ${...} is not") && !found.contains(char::is_control),
+        "{found:?}"
+    );
     for yaml in [
-        r#"node_name: "${\e[2J}""#,
         r#"node_name: "\x9b2J""#,
         r#"{"\e": 1, "\e": 2}"#,
         r#""\e": !!int x"#,

@@ -5,6 +5,8 @@ use super::*;
 #[tokio::test]
 async fn every_declared_table_follows() {
     let (a, b) = Box::pin(sites(&format!("{ANN}{ISSUER}{ROLE}"), ISSUER)).await;
+    // A site's first exchange records the other's feature level.
+    assert!(b.sync().await.is_empty());
     let bucket = a.photos();
     for table in Table::ALL
         .iter()
