@@ -449,7 +449,7 @@ async fn the_log_is_backed_up_while_a_snapshot_is_written() {
 #[tokio::test]
 async fn an_unreadable_backup_is_reported_until_it_is_read_back() {
     let world = World::new().await;
-    let shipper = eager_shipper(&world);
+    let shipper = Arc::new(eager_shipper(&world));
     Box::pin(shipper.step()).await.unwrap();
     let script = &world.backends[0].script;
     script.add(Rule {
@@ -465,7 +465,8 @@ async fn an_unreadable_backup_is_reported_until_it_is_read_back() {
         });
         world.metadata.execute(run).await.unwrap();
         until("a pass over the backups", || async {
-            let outcome = Box::pin(shipper.step()).await;
+            let mut task = Arc::clone(&shipper).task();
+            let outcome = Box::pin(task.step()).await;
             let is_reported = world.local_status.is_set(Code::BackupUnreadable);
             (is_reported == is_unreadable)
                 .then_some(())
