@@ -1,4 +1,7 @@
 use std::path::Path;
+use std::pin::Pin;
+use std::sync::mpsc;
+use std::task::{Context, Wake, Waker};
 
 use cluster_tests_kit::data::scratch_folder;
 use futures_util::TryStreamExt;
@@ -212,6 +215,15 @@ async fn a_stream_for_apply_walks_over_memory_and_disk_and_refuses_a_purged_begi
     assert_eq!(rest.len(), 10);
 }
 
+/// Blocks the thread that wakes it, until the channel closes.
+struct BlockingWaker(parking_lot::Mutex<mpsc::Receiver<()>>);
+
+impl Wake for BlockingWaker {
+    fn wake(self: std::sync::Arc<Self>) {
+        self.0.lock().recv().unwrap_err();
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn under_concurrency_one_sync_serves_many_commits() {
     let folder = scratch_folder();
@@ -219,17 +231,25 @@ async fn under_concurrency_one_sync_serves_many_commits() {
     let mut log = metrics::with_local_recorder(&recorder, || create(folder.path()));
     let appends = 2000_u64;
     let mut waiting = Vec::new();
+    // In memory, a sync is as quick as an append. So the first callback holds up the sync thread, like a slow disk.
+    let (release, released) = mpsc::channel();
+    let waker = Waker::from(std::sync::Arc::new(BlockingWaker(released.into())));
     for index in 0..appends {
-        let (callback, synced) = callback();
+        let (callback, mut synced) = callback();
+        if index == 0 {
+            let polled = Pin::new(&mut synced).poll(&mut Context::from_waker(&waker));
+            assert!(polled.is_pending());
+        }
         log.append([payload(1, index, 200)], callback).await.unwrap();
         waiting.push(synced);
     }
+    drop(release);
     for synced in waiting {
         synced.await.unwrap().unwrap();
     }
     let syncs = recorder.value("holdfast_raft_log_syncs_total");
     assert!(syncs > 0);
-    assert!(syncs < appends / 2, "{appends} appends took {syncs} syncs");
+    assert!(syncs <= 2, "{appends} appends took {syncs} syncs");
     assert_eq!(
         recorder.value("holdfast_raft_log_appended_entries_total"),
         appends
