@@ -1,188 +1,197 @@
-//! Validates the part list of CompleteMultipartUpload against the stored parts.
+//! CompleteMultipartUpload, and its retries.
 
-use std::collections::VecDeque;
+use api_s3::documents::Permission;
+use api_s3::port::{Caller, CompleteUpload, CompletedObject, Encryption, Error, ObjectChecksum, UploadRef};
+use raft_machine::public_ids;
+use raft_machine::queries::{self, Lookup};
+use raft_types::commands::{self, UploadTarget};
+use raft_types::current::{Command, Outcome};
+use raft_types::records::{BucketRecord, CompletionRecord, Content, VersionName};
+use raft_types::{BucketId, ObjectKey, UploadId};
 
-use api_s3::port::{ChecksumType, CompleteUpload, Error, ObjectChecksum, PartNumber};
-use api_s3::s3::body::{MultipartChecksum, MultipartMd5};
-use bytes::Bytes;
-use raft_machine::{ReadTables, listed, queries};
-use raft_types::commands::PartsDigest;
-use raft_types::limits::MIN_PART_SIZE;
-use raft_types::records::{PartRecord, UploadRecord};
-use raft_types::{Digest, ETag, UploadId};
-
-use crate::objects::errors::state_fault;
-use crate::objects::transfers::lost_copies::has_lost_piece;
+use super::listed_parts::Listed;
+use super::open::OpenUpload;
+use crate::metadata::RequestView;
+use crate::objects::encryption::{kms, sealed};
+use crate::objects::errors::{execute_failed, rejected, state_fault, unexpected};
+use crate::objects::gateway::Gateway;
+use crate::objects::permissions::access::UsableBucket;
 use crate::objects::translate;
+use crate::objects::writes::put::decide_early;
+use crate::replicas::commit;
 
-/// Part rows that are read at a time.
-const PARTS_PER_STEP: usize = 1_000;
-
-/// A list of parts that fits what is there.
-pub(in crate::objects) struct Listed {
-    pub(in crate::objects) bits: Bytes,
-    pub(in crate::objects) digest: Digest,
-    pub(in crate::objects) size: u64,
-    pub(in crate::objects) etag: ETag,
-    pub(in crate::objects) checksum: Option<ObjectChecksum>,
+/// What the state says to a Complete.
+#[expect(clippy::large_enum_variant, reason = "the large variant is the usual one")]
+enum AcceptedComplete {
+    /// The list fits.
+    Now {
+        bucket: UsableBucket,
+        target: UploadTarget,
+        listed: Listed,
+    },
+    /// It has happened already.
+    Before(CompletedObject),
 }
 
-impl Listed {
-    /// Holds the list of `request` against the parts of the upload.
-    ///
-    /// # Errors
-    /// What S3 answers to a list that does not fit.
-    pub(in crate::objects) fn check(
-        tables: &impl ReadTables,
-        upload: UploadId,
-        record: &UploadRecord,
-        request: &CompleteUpload,
-    ) -> Result<Self, Error> {
-        let kind = translate::port_scope(record.scope);
-        if request
-            .checksum_type
-            .is_some_and(|stated| record.algorithm.is_none() || stated != kind)
+impl Gateway {
+    pub(in crate::objects) async fn do_complete_upload(
+        &self,
+        view: RequestView,
+        caller: Caller,
+        request: CompleteUpload,
+    ) -> Result<CompletedObject, Error> {
+        let bucket = self
+            .authorized(
+                &view,
+                &caller,
+                &request.upload.bucket,
+                Permission::PutObject,
+                request.upload.key.as_str(),
+            )
+            .await?
+            .bucket;
+        self.prepare_write(&view, &bucket, &request.upload.key, &request.conditions)
+            .await?;
+        // The list may name ten thousand parts.
+        let ((_, caller, request), accepted) = view
+            .query_on_disk(
+                (self.clone(), caller, request),
+                |view, (gateway, caller, request)| gateway.accept_complete(view, caller, request),
+            )
+            .await?;
+        drop(view);
+        let (bucket, target, listed) = match accepted {
+            AcceptedComplete::Now {
+                bucket,
+                target,
+                listed,
+            } => (bucket, target, listed),
+            AcceptedComplete::Before(completed) => return Ok(completed),
+        };
+        let upload = target.upload;
+        let size = listed.size;
+        let command = Command::CompleteUpload(Box::new(commands::CompleteUpload {
+            target,
+            listed: listed.bits,
+            digest: listed.digest,
+            size: listed.size,
+            etag: listed.etag,
+            checksums: listed
+                .checksum
+                .iter()
+                .map(|c| translate::checksum(&c.checksum, c.kind))
+                .collect(),
+            conditions: translate::conditions(&request.conditions),
+            kept_millis: u64::try_from(self.parts.limits.completed_retention.as_millis()).unwrap_or(u64::MAX),
+        }));
+        let command = crate::objects::sites::standby::commit_for(self, &caller, command);
+        let committed = match commit(&self.parts.metadata, command, Vec::new())
+            .await
+            .map_err(execute_failed)?
         {
-            return Err(Error::ChecksumKindMismatch);
-        }
-        let mut stored = StoredParts::new(tables, upload);
-        let mut digest = PartsDigest::new();
-        let mut md5 = MultipartMd5::default();
-        let mut checksum = combination(record, kind)?;
-        let mut size = 0_u64;
-        let last = request.parts.len().saturating_sub(1);
-        for (place, stated) in request.parts.iter().enumerate() {
-            let number =
-                raft_types::PartNumber::new(stated.number.get()).ok_or(Error::InvalidPart(stated.number))?;
-            let part = stored.find(number)?.ok_or(Error::InvalidPart(stated.number))?;
-            check_part(&part, stated, record)?;
-            if has_lost_piece(tables, &part.pieces).map_err(state_fault)? {
-                return Err(Error::InvalidPart(stated.number));
-            }
-            if place < last && part.size < MIN_PART_SIZE {
-                return Err(too_small(stated.number, part.size));
-            }
-            digest.add(number, &part.pieces);
-            size = size.checked_add(part.size).ok_or(Error::Internal)?;
-            md5.add(&part.etag.md5);
-            if let Some(checksum) = &mut checksum {
-                let of_part = part.checksums.first().and_then(translate::port_checksum);
-                let added = of_part.and_then(|of_part| checksum.add(&of_part, part.size));
-                added.ok_or(Error::ChecksumKindMismatch)?;
-            }
-        }
-        if request.size.is_some_and(|expected| expected != size) {
-            return Err(Error::SizeMismatch);
-        }
-        let checksum = checksum
-            .map(|checksum| checksum.finish().ok_or(Error::Internal))
-            .transpose()?;
-        if let Some(expected) = request.checksum {
-            let ours = checksum.as_ref().map(|checksum| checksum.checksum);
-            if ours != Some(expected) {
-                return Err(Error::ChecksumMismatch);
-            }
-        }
-        let count = u16::try_from(request.parts.len()).map_err(|_| Error::Internal)?;
-        Ok(Self {
-            bits: listed::encode(
-                request
-                    .parts
-                    .iter()
-                    .filter_map(|p| raft_types::PartNumber::new(p.number.get())),
-            ),
-            digest: digest.finish(),
-            size,
-            etag: ETag::of_parts(md5.digest(), count),
-            checksum,
+            Outcome::Committed(committed) => committed,
+            Outcome::Rejected(other) => return Err(rejected("CompleteUpload", other, &request.conditions)),
+            other => return Err(unexpected("CompleteUpload", &other)),
+        };
+        Ok(CompletedObject {
+            etag: translate::etag(&committed.etag),
+            version: translate::version(committed.version, committed.is_null, committed.versioning),
+            checksum: translate::object_checksum(&committed.checksums, committed.etag.parts.map(u32::from)),
+            encryption: self.encryption_of(&bucket.record, upload, size),
         })
     }
-}
 
-fn check_part(
-    part: &PartRecord,
-    stated: &api_s3::port::CompletedPart,
-    record: &UploadRecord,
-) -> Result<(), Error> {
-    let invalid = Err(Error::InvalidPart(stated.number));
-    if translate::etag(&part.etag) != stated.etag {
-        return invalid;
+    fn accept_complete(
+        &self,
+        view: &RequestView,
+        caller: &Caller,
+        request: &CompleteUpload,
+    ) -> Result<AcceptedComplete, Error> {
+        let open = match self.open_upload(view, caller, &request.upload, Permission::PutObject) {
+            Ok(open) => open,
+            Err(Error::NoSuchUpload) => {
+                return self
+                    .completed_before(view, caller, request)
+                    .map(AcceptedComplete::Before);
+            }
+            Err(other) => return Err(other),
+        };
+        let OpenUpload {
+            bucket,
+            target,
+            record,
+        } = open;
+        self.check_upload_key(view.tables(), caller, bucket.id, &record.metadata)?;
+        decide_early(view.tables(), &bucket, &target.key, &request.conditions)?;
+        let listed = Listed::check(view.tables(), target.upload, &record, request)?;
+        let is_listed = |number| {
+            request
+                .parts
+                .binary_search_by_key(&number, |part| part.number)
+                .is_ok()
+        };
+        let of = (bucket.id, &bucket.record);
+        let begun = (target.upload, record.initiated);
+        sealed::check_one_form(view.tables(), of, begun, is_listed)?;
+        Ok(AcceptedComplete::Now {
+            bucket,
+            target,
+            listed,
+        })
     }
-    let ours = part.checksums.first().and_then(translate::port_checksum);
-    match stated.checksum {
-        Some(checksum) if ours != Some(checksum) => invalid,
-        // S3 wants the checksums of all parts where the object's is one over them.
-        None if record.algorithm.is_some()
-            && translate::port_scope(record.scope) == ChecksumType::Composite =>
+
+    /// A repetition of a Complete that happened is answered with what it came to.
+    fn completed_before(
+        &self,
+        view: &RequestView,
+        caller: &Caller,
+        request: &CompleteUpload,
+    ) -> Result<CompletedObject, Error> {
+        let UploadRef { bucket, key, upload } = &request.upload;
+        let UsableBucket { id, record } =
+            self.authorize(view.tables(), caller, bucket, Permission::PutObject, key.as_str())?;
+        let key = translate::object_key(key).ok_or(Error::NoSuchUpload)?;
+        let upload = translate::upload_id(upload).ok_or(Error::NoSuchUpload)?;
+        let done = queries::completion(view.tables(), upload)
+            .map_err(state_fault)?
+            .filter(|done| is_of(done, id, &key))
+            .ok_or(Error::NoSuchUpload)?;
+        let version = VersionName::of(done.version, done.is_null);
+        let found = queries::lookup(view.tables(), id, &key, Some(&version)).map_err(state_fault)?;
+        if let Lookup::Object(object) = found
+            && object.version == done.version
         {
-            if ours.is_some() {
-                Ok(())
-            } else {
-                invalid
-            }
+            caller.context().kms_report.set(kms::stored(&object.metadata));
         }
-        _ => Ok(()),
+        let shown = if caller.context().replica.is_some() {
+            done.version
+        } else {
+            public_ids::of(view.tables(), id, done.version).map_err(state_fault)?
+        };
+        Ok(CompletedObject {
+            etag: translate::etag(&done.etag),
+            version: translate::version(shown, done.is_null, done.versioning),
+            checksum: completion_checksum(&done),
+            encryption: self.encryption_of(&record, upload, done.size),
+        })
     }
-}
 
-/// The checksum of the object to be, with no parts yet; `None` where the upload has none.
-fn combination(record: &UploadRecord, kind: ChecksumType) -> Result<Option<MultipartChecksum>, Error> {
-    let Some(algorithm) = record.algorithm.map(translate::port_algorithm) else {
-        return Ok(None);
-    };
-    MultipartChecksum::new(algorithm, kind)
-        .map(Some)
-        .ok_or(Error::ChecksumKindMismatch)
-}
-
-fn too_small(number: PartNumber, size: u64) -> Error {
-    Error::PartTooSmall {
-        number,
-        size,
-        minimum: MIN_PART_SIZE,
-    }
-}
-
-/// The parts of an upload by ascending number, read in steps.
-struct StoredParts<'a, T> {
-    tables: &'a T,
-    upload: UploadId,
-    ahead: VecDeque<(raft_types::PartNumber, PartRecord)>,
-    after: Option<raft_types::PartNumber>,
-    at_end: bool,
-}
-
-impl<'a, T: ReadTables> StoredParts<'a, T> {
-    fn new(tables: &'a T, upload: UploadId) -> Self {
-        Self {
-            tables,
-            upload,
-            ahead: VecDeque::new(),
-            after: None,
-            at_end: false,
+    /// What is shown of the encryption of a completed upload. It may be overwritten and gone by now; that it
+    /// happened is answered all the same.
+    fn encryption_of(&self, bucket: &BucketRecord, upload: UploadId, size: u64) -> Encryption {
+        let view = self.parts.metadata.local();
+        if !matches!(queries::manifest(&view, upload), Ok(Some(_))) {
+            return Encryption::None;
         }
+        let shown = sealed::shown(&view, bucket, &Content::Manifest(upload), size);
+        shown.map_or(Encryption::None, |shown| shown.encryption)
     }
+}
 
-    /// The part of this number, which is greater than all asked for before.
-    fn find(&mut self, wanted: raft_types::PartNumber) -> Result<Option<PartRecord>, Error> {
-        loop {
-            while let Some((number, part)) = self.ahead.pop_front() {
-                if number == wanted {
-                    return Ok(Some(part));
-                }
-                if number > wanted {
-                    self.ahead.push_front((number, part));
-                    return Ok(None);
-                }
-            }
-            if self.at_end {
-                return Ok(None);
-            }
-            let page = queries::list_parts(self.tables, self.upload, self.after, PARTS_PER_STEP)
-                .map_err(state_fault)?;
-            self.at_end = page.len() < PARTS_PER_STEP;
-            self.after = page.last().map(|(number, _)| *number).or(self.after);
-            self.ahead = page.into();
-        }
-    }
+fn is_of(done: &CompletionRecord, bucket: BucketId, key: &ObjectKey) -> bool {
+    done.bucket == bucket && done.key == *key
+}
+
+fn completion_checksum(done: &CompletionRecord) -> Option<ObjectChecksum> {
+    translate::object_checksum(&done.checksums, done.etag.parts.map(u32::from))
 }

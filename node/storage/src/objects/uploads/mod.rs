@@ -1,5 +1,10 @@
 //! Multipart uploads.
 
-pub(super) mod complete;
-pub(super) mod multipart;
+mod abort;
+mod complete;
+mod create;
+mod list;
+mod listed_parts;
+mod open;
+mod part;
 pub(super) mod upload_id;
