@@ -1,4 +1,4 @@
-//! The ACLs and tags that a write may carry without their own permission, because they give nobody access.
+//! Decides when a request needs no permission for its ACL or copied tags, and keeps a copy from revealing hidden tags.
 
 use api_s3::documents::{Permission, Policy};
 use api_s3::port::{Caller, Error, Intent};
