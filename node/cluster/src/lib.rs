@@ -13,6 +13,7 @@ pub mod admin_socket;
 pub mod attachment;
 pub mod backup;
 pub mod ballast;
+pub mod body_memory;
 pub mod certificate_watch;
 pub mod enrollment;
 pub mod joining;

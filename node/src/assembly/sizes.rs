@@ -5,7 +5,6 @@ use api_s3::s3::body::BodyConfig;
 use node_config::NodeConfig;
 use raft::memory::MemoryLimit;
 
-const LARGEST_DEFAULT_BODIES: u64 = 1 << 30;
 /// What a process without metadata keeps for everything but the objects of s3proxy.
 const STATELESS_RESERVE: u64 = 96 << 20;
 
@@ -33,7 +32,7 @@ impl Sizes {
         let scale = |smallest: usize, default: u64| limit.scale(smallest, default as usize) as u64;
         let body_memory = config.server.body_memory;
         let mut sizes = Self {
-            bodies: body_memory,
+            bodies: node_cluster::body_memory::size(limit, config),
             s3proxy_objects: body_memory,
             stateless_s3proxy_objects: body_memory,
             // Two of the largest chunks, and two of the largest documents.
@@ -44,8 +43,6 @@ impl Sizes {
             connections: config.server.max_connections,
         };
         if !settings.has_body_memory {
-            // An upload may buffer 16 MiB for a replay, and gets that only from the first half of the budget.
-            sizes.bodies = scale(48 << 20, (limit.0 / 2).clamp(body_memory, LARGEST_DEFAULT_BODIES));
             sizes.s3proxy_objects = sizes.bodies.min(body_memory);
             let spare = limit.0.saturating_sub(STATELESS_RESERVE);
             sizes.stateless_s3proxy_objects = spare.clamp(sizes.s3proxy_objects, body_memory);

@@ -10,8 +10,10 @@ use node_backend::{
 };
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::open;
+use node_cluster::body_memory;
 use node_config::{BackendSettings, Config};
 use node_server::lifecycle::chain;
+use raft::memory::MemoryLimit;
 use raft_time::ExponentialBackoff;
 use raft_types::commands::{Adopt, AdoptBackend, AttachBackend};
 use raft_types::{BackendName, PhysicalKey};
@@ -48,7 +50,7 @@ impl Source {
         settings: &BackendSettings,
         access: &BackendAccess,
     ) -> Result<Self, RebuildError> {
-        let memory = BodyMemory::new(config.node.server.body_memory);
+        let memory = BodyMemory::new(body_memory::size(MemoryLimit::of_process(), &config.node));
         let opened = open::open(settings, config.cluster.backend_timeout, &memory, access, None).await;
         let backend = opened.map_err(|error| RebuildError::Backend {
             backend: settings.name.clone(),
