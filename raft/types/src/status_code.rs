@@ -245,7 +245,7 @@ catalogue! {
     // Backends and space.
     BackendNotAttached = "backend-not-attached", Problem, after 0,
         "A node cannot open a backend."
-        => "Check its mount, or its endpoint and credentials.";
+        => "For a disk, check that its node is reachable, then its mount. For a provider, check the endpoint and credentials.";
     DiskFaulty = "disk-faulty", Problem, after 0,
         "A disk is slow, hung, read-only or failing."
         => "Check the disk and its mount, or replace it.";

@@ -1,5 +1,6 @@
 //! `status`: cluster health, node status and open problems.
 
+mod consequences;
 pub(crate) mod health;
 mod monitor;
 
@@ -8,6 +9,7 @@ use std::time::Duration;
 
 use api_admin::port::{ClusterStatus, Difference, Error, NodeReport, NodeStatus, Role, Vote};
 use api_admin::proto::{Assessment, Health, StatusFinding};
+use consequences::omit_disks_of_unreachable_nodes;
 use health::Findings;
 use node_cluster::backup::position::Position;
 use node_common::findings::{Code, Finding};
@@ -142,6 +144,7 @@ impl AdminService {
             Findings::without_tables(self, &view, &facts, changed_since_kit)
         };
         found.append(&mut findings.list);
+        omit_disks_of_unreachable_nodes(&mut found, &self.backends.policy().backends);
         found.sort_by_key(|finding| (finding.code.severity(), finding.code));
 
         let mut assessment = assessment(found);
