@@ -186,9 +186,13 @@ pub(super) fn print_access(report: &AccessReport) {
         .taken_back
         .iter()
         .map(|what| format!("taken back    {what}"));
+    let differences = report
+        .differences
+        .iter()
+        .map(|what| format!("differs       {what}"));
     let revoked = report.revoked.iter().map(|what| format!("stays revoked {what}"));
     let valid = report.valid.iter().map(|what| format!("valid         {what}"));
-    for line in taken_back.chain(revoked).chain(valid) {
+    for line in taken_back.chain(differences).chain(revoked).chain(valid) {
         // A closed output must not interrupt the recovery.
         let _ = print_line(&node_common::human::printable(&line));
     }

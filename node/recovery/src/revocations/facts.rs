@@ -1,6 +1,6 @@
 //! Describes a state as named values, so that two states can be compared in the operator's terms.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Display};
 
 use bytes::Bytes;
@@ -51,6 +51,30 @@ pub(super) fn changes(recovered: &View, later: &View, describe: Describe) -> Res
         Value::Hidden(_) => format!("the removal of {what}"),
     }));
     Ok(changes)
+}
+
+/// Names what differs between two branches. Either may have made the change, so this names none.
+pub(super) fn differences(recovered: &View, other: &View, describe: Describe) -> Result<Vec<String>, Fault> {
+    let ours = Facts::read(recovered, describe)?;
+    let theirs = Facts::read(other, describe)?;
+    let subjects: BTreeSet<_> = ours.keys().chain(theirs.keys()).collect();
+    let mut lines = Vec::new();
+    for what in subjects {
+        lines.push(match (theirs.get(what), ours.get(what)) {
+            (before, now) if before == now => continue,
+            (Some(Value::Hidden(_)), Some(_)) => what.clone(),
+            (before, now) => format!("{what}: was {}, now {}", in_words(before), in_words(now)),
+        });
+    }
+    Ok(lines)
+}
+
+fn in_words(value: Option<&Value>) -> &str {
+    match value {
+        Some(Value::Shown(text)) => text,
+        Some(Value::Hidden(_)) => "present",
+        None => "absent",
+    }
 }
 
 impl Facts {

@@ -52,6 +52,8 @@ pub struct LaterStates {
 pub struct AccessReport {
     /// The changes of the newest later state that the recovered one lacks.
     pub taken_back: Vec<String>,
+    /// Takes the place of `taken_back` if that state is of another branch, as when a restore is undone.
+    pub differences: Vec<String>,
     pub revoked: BTreeSet<String>,
     /// What gives access, although it may have been revoked.
     pub valid: BTreeSet<String>,
@@ -286,7 +288,7 @@ pub(crate) fn compare(
         } else {
             sources.add(&comparison.later, other.position)?;
         }
-        newest = Some(comparison.later);
+        newest = Some((comparison.later, fork));
         unrelated = None;
     }
     // The record would claim that the draft has the revocations in those settings.
@@ -294,8 +296,14 @@ pub(crate) fn compare(
         sources.store(draft)?;
     }
     let view = draft.view();
-    if let Some(later) = newest {
-        report.taken_back = taken_back::list(&view, &later, config, secret)?;
+    if let Some((later, fork)) = newest {
+        let is_branch = fork.has_diverged && fork.was_recovered;
+        let lines = taken_back::list(&view, &later, config, secret, is_branch)?;
+        if is_branch {
+            report.differences = lines;
+        } else {
+            report.taken_back = lines;
+        }
     }
     // A rebuild without a backup resets nearly everything, so other differences need not be changes.
     if let Some(later) = unrelated {

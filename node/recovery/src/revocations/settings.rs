@@ -211,7 +211,7 @@ fn credentials(settings: &ClusterSettings) -> Vec<String> {
 }
 
 /// Names the keys in which the later settings differ. Their values may be secret.
-pub(super) fn changes(
+pub(super) fn changed_keys(
     recovered: &View,
     later: &View,
     secret: Option<&ClusterSecret>,
@@ -226,10 +226,17 @@ pub(super) fn changes(
         .unwrap_or(configured)
         .changes_to(&theirs)
         .unwrap_or_default();
-    Ok(changes
-        .iter()
-        .map(|change| format!("the change of setting {}", change.key))
-        .collect())
+    Ok(changes.into_iter().map(|change| change.key).collect())
+}
+
+pub(super) fn has_budgets(
+    view: &View,
+    secret: Option<&ClusterSecret>,
+    configured: &ClusterSettings,
+) -> Result<bool, Fault> {
+    let settings = stored(view, secret)?;
+    let backends = &settings.as_ref().unwrap_or(configured).budgets;
+    Ok(backends.values().any(|backend| !backend.budgets.is_empty()))
 }
 
 fn stored(view: &View, secret: Option<&ClusterSecret>) -> Result<Option<ClusterSettings>, Fault> {

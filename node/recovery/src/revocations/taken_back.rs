@@ -18,14 +18,21 @@ use super::facts::{self, Describe, Facts};
 use super::{restore_rules, settings};
 use crate::rebuild::history::same_version;
 
-/// What still differs from `later` after the revocations were carried over.
+/// What still differs from `later` after the revocations were carried over. `is_branch` says that `later` does not
+/// descend from the recovered state, as when a restore is undone, so a difference need not be a later change.
 pub(super) fn list(
     recovered: &View,
     later: &View,
     config: &Config,
     secret: Option<&ClusterSecret>,
+    is_branch: bool,
 ) -> Result<Vec<String>, Fault> {
-    let changes = |describe: Describe| facts::changes(recovered, later, describe);
+    let compare = if is_branch {
+        facts::differences
+    } else {
+        facts::changes
+    };
+    let changes = |describe: Describe| compare(recovered, later, describe);
     let mut lines = Vec::new();
     for rule in restore_rules() {
         lines.extend(match rule {
@@ -34,10 +41,18 @@ pub(super) fn list(
             OnRestore::Carried(Carried::ReplicationRoles) => changes(Facts::replication_roles)?,
             OnRestore::Carried(Carried::Users) => changes(Facts::users)?,
             OnRestore::Carried(Carried::Settings) => {
-                settings::changes(recovered, later, secret, &config.cluster)?
+                let subject = if is_branch {
+                    "setting"
+                } else {
+                    "the change of setting"
+                };
+                let keys = settings::changed_keys(recovered, later, secret, &config.cluster)?;
+                keys.iter()
+                    .map(|key| format!("{subject} {key}"))
+                    .collect::<Vec<_>>()
             }
             OnRestore::Carried(Carried::JoinTokens) => changes(Facts::join_tokens)?,
-            OnRestore::Carried(Carried::Objects) => objects(recovered, later)?,
+            OnRestore::Carried(Carried::Objects) => objects(recovered, later, is_branch)?,
             OnRestore::Carried(Carried::Buckets) => changes(Facts::buckets)?,
             OnRestore::Carried(Carried::Documents) => changes(Facts::documents)?,
             OnRestore::RolledBack(RolledBack::History) => changes(Facts::history)?,
@@ -49,7 +64,13 @@ pub(super) fn list(
             OnRestore::RolledBack(RolledBack::Jobs) => changes(Facts::jobs)?,
             OnRestore::RolledBack(RolledBack::Transfers) => changes(Facts::transfers)?,
             OnRestore::RolledBack(RolledBack::FormerNames) => changes(Facts::former_names)?,
-            OnRestore::RolledBack(RolledBack::Usage) => changes(Facts::usage)?,
+            OnRestore::RolledBack(RolledBack::Usage) => {
+                // Every request changes the usage, but only a budget depends on it.
+                if !settings::has_budgets(recovered, secret, &config.cluster)? {
+                    continue;
+                }
+                changes(Facts::usage)?
+            }
             // Every later logout and revocation is carried over.
             OnRestore::Carried(Carried::Logouts | Carried::Revoked)
             | OnRestore::Bookkeeping
@@ -96,7 +117,7 @@ fn kinds(is_selected: impl Fn(OnRebuild) -> bool) -> String {
 }
 
 /// Counts by bucket, because there may be millions.
-fn objects(recovered: &View, later: &View) -> Result<Vec<String>, Fault> {
+fn objects(recovered: &View, later: &View, is_branch: bool) -> Result<Vec<String>, Fault> {
     let mut lines = Vec::new();
     for (bucket, record) in queries::buckets_after(recovered, None, usize::MAX)? {
         let name = &record.name;
@@ -117,9 +138,12 @@ fn objects(recovered: &View, later: &View) -> Result<Vec<String>, Fault> {
             changed += u64::from(same.is_some_and(|same| same.attributes() != object.attributes()));
         }
         if returning > 0 {
-            lines.push(format!(
-                "deletions and overwrites in bucket {name} (objects: {returning})"
-            ));
+            let what = if is_branch {
+                "keys that are current again"
+            } else {
+                "deletions and overwrites"
+            };
+            lines.push(format!("{what} in bucket {name} (objects: {returning})"));
         }
         if changed > 0 {
             lines.push(format!(
@@ -133,8 +157,13 @@ fn objects(recovered: &View, later: &View) -> Result<Vec<String>, Fault> {
             let (versions, locked) = count_absent(recovered, later, bucket)?;
             if versions > 0 {
                 let name = record.name;
+                let what = if is_branch {
+                    "data that is now absent from"
+                } else {
+                    "writes to"
+                };
                 lines.push(format!(
-                    "writes to bucket {name} (versions: {versions}, locked: {locked})"
+                    "{what} bucket {name} (versions: {versions}, locked: {locked})"
                 ));
             }
         }

@@ -6,6 +6,7 @@ use raft_machine::apply::{RecoveryStep, Revocation};
 use raft_machine::{pair, queries, replication};
 use raft_types::commands::{BucketTarget, ConfigureBucket, SetBucketOwner};
 use raft_types::current::Command;
+use raft_types::named_key::KeyName;
 use raft_types::pair::{PairChange, PairState};
 use raft_types::records::{AccessKeyRecord, BucketDocument, DocumentKind, UserRecord};
 use raft_types::replication::ReplicationChange;
@@ -291,4 +292,24 @@ async fn differing_bucket_acls_become_private() {
         Box::pin(merged_document(DocumentKind::Acl, ours, theirs)).await,
         None
     );
+}
+
+#[tokio::test]
+async fn undoing_a_restore_reports_no_change_that_nobody_made() {
+    let mut branches = Branches::new().await;
+    branches.ours.put("after-the-backup", 1).await;
+    let key = KeyName::new("k").unwrap();
+    branches.ours.old.keys.create_named(&key, None).await.unwrap();
+    let theirs = branches.fork();
+
+    let (_, report) = branches.restore_over(&theirs).await;
+    assert!(report.taken_back.is_empty(), "{report:?}");
+    let lines = report.differences.join("\n");
+    for expected in [
+        "keys that are current again",
+        "named key k: was absent, now version 1",
+    ] {
+        assert!(lines.contains(expected), "{expected}:\n{lines}");
+    }
+    branches.shutdown().await;
 }

@@ -220,9 +220,7 @@ async fn restore_of_the_last_state_only_resets_and_warns_by_kind() {
     accept_settings_file(&site).await;
     site.back_up().await;
 
-    let (draft, mut report) = site.restore();
-    // The running node may report its usage at any time.
-    report.taken_back.retain(|line| !line.contains("usage"));
+    let (draft, report) = site.restore();
     assert!(
         report.taken_back.is_empty() && report.revoked.is_empty(),
         "{report:?}"
