@@ -9,6 +9,20 @@ use serde_json::json;
 
 use crate::operations::machines::{fill, read_all};
 
+/// Gives the node a certificate that expires in `days`, and a CA key that cannot renew it.
+fn expire_without_renewal(machine: &Machine, days: u32) {
+    let issue = format!("pki issue one --dir etc/keys --out short --days {days}");
+    tools::succeed(&mut machine.command(&issue));
+    for kind in ["crt", "key"] {
+        fs::copy(
+            machine.path(&format!("short/one.{kind}")),
+            machine.path(&format!("etc/keys/node.{kind}")),
+        )
+        .unwrap();
+    }
+    fs::write(machine.path("etc/keys/ca.key"), "unusable").unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_lost_with_an_abandoned_disk_are_reported() {
     let ([first, _second, mut third], key) = grown().await;
@@ -64,15 +78,7 @@ async fn a_full_disk_refuses_writes_and_is_reported() {
 async fn expiring_certificates_and_a_pending_restart_are_reported() {
     let mut machine = Machine::new("one");
     machine.init("--tls");
-    tools::succeed(&mut machine.command("pki issue one --dir etc/keys --out short --days 1"));
-    for kind in ["crt", "key"] {
-        fs::copy(
-            machine.path(&format!("short/one.{kind}")),
-            machine.path(&format!("etc/keys/node.{kind}")),
-        )
-        .unwrap();
-    }
-    fs::write(machine.path("etc/keys/ca.key"), "unusable").unwrap();
+    expire_without_renewal(&machine, 1);
     machine.serve();
     machine
         .until_finding(
@@ -174,15 +180,7 @@ async fn slow_a_damaged_and_overdue_certificate_is_reported_until_replaced() {
         let path = machine.path(&format!("etc/keys/{name}"));
         (fs::read(&path).unwrap(), path)
     });
-    tools::succeed(&mut machine.command("pki issue one --dir etc/keys --out short --days 60"));
-    for kind in ["crt", "key"] {
-        fs::copy(
-            machine.path(&format!("short/one.{kind}")),
-            machine.path(&format!("etc/keys/node.{kind}")),
-        )
-        .unwrap();
-    }
-    fs::write(machine.path("etc/keys/ca.key"), "unusable").unwrap();
+    expire_without_renewal(&machine, 60);
     machine.serve();
     machine.until_admin("users list").await;
     fs::write(machine.path("etc/keys/node.crt"), "unusable").unwrap();
@@ -202,4 +200,19 @@ async fn a_refused_rotation_names_the_damaged_certificate() {
     let rotate = format!("keys rotate-master --kit {}", machine.path("kit").display());
     let message = machine.admin(&rotate).expect(1).words;
     assert!(message.contains("node.crt is not a PEM"), "{message}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unwritable_key_file_is_reported_until_it_is_saved() {
+    let ([machine], _) = grown().await;
+    let file = machine.path("etc/keys/held/revoked");
+    fs::create_dir_all(&file).unwrap();
+    machine.admin("cluster revoke-certificate ann --yes").expect(0);
+    machine
+        .until_finding("key-update-failing", "Is a directory")
+        .await;
+
+    fs::remove_dir(&file).unwrap();
+    machine.until_healthy().await;
+    assert!(file.is_file());
 }

@@ -22,6 +22,7 @@ mod settings;
 mod sign_on;
 mod status;
 mod targets;
+mod task_findings;
 mod teams;
 mod upgrade;
 mod users;

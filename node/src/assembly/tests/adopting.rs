@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use node_cluster::settings::adopted::Adopted;
+use node_cluster::settings::adopted::{Adopted, KeepAdopted};
 use node_cluster::settings::agreement::Agreement;
 use node_cluster::settings::validator::SettingsValidator;
+use node_common::findings::Code;
 use node_config::{ClusterSettings, Loader};
 use node_crypto::ClusterSecret;
 use node_identity::grants::Grants;
@@ -99,8 +100,12 @@ async fn what_was_revoked_is_revoked_although_a_bucket_cannot_be_made() {
     assert!(!is_granted("of-photos") && is_granted("of-music"));
     assert!(!exists(&world, "music"));
 
-    // It is tried again.
-    adopted.follow().await.unwrap();
+    // Status reports the failure until a retry succeeds.
+    let following = KeepAdopted::start(Arc::new(adopted), Arc::clone(&world.local_status));
+    world
+        .assert_failure_sets("CreateBucket", Code::SettingsNotApplied)
+        .await;
+    drop(following);
     assert!(exists(&world, "music"));
     world.finish().await;
 }

@@ -5,6 +5,7 @@ mod attaching;
 #[cfg(debug_assertions)]
 mod combined;
 mod credentials;
+mod gauges;
 mod rotated_keys;
 mod settings;
 mod starting;

@@ -19,6 +19,7 @@
 )]
 
 mod body;
+mod findings;
 mod levels;
 #[cfg(test)]
 pub(crate) mod log;

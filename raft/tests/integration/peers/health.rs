@@ -236,11 +236,25 @@ async fn a_silently_changed_state_is_outvoted_and_healed() {
     state.put([Table::BucketNames.number(), b'x'], b"stray").unwrap();
     state.flush().unwrap();
     drop(state);
+    // Two nodes cannot tell which of them is right.
+    cluster.stop(1).await;
     cluster.start(&[2]).await;
+    let code = cluster.until_found(0, 0, "metadata differs from that of").await;
+    assert_eq!(code, Code::MetadataDiffers);
+
+    cluster.start(&[1]).await;
     cluster.until_fatal("differs from the majority's").await;
     cluster.stop(2).await;
     cluster.start(&[2]).await;
     cluster.assert_equal_states().await;
+    until("the finding clears", || {
+        cluster
+            .handle(0)
+            .findings()
+            .iter()
+            .all(|found| found.code != code)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

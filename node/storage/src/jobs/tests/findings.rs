@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use node_common::findings::Code;
+use raft_machine::queries;
 
 use super::scanned_rows::turn;
 use crate::jobs::backends::watch_backends::ProbeBackends;
+use crate::jobs::encryption::rotate_masters::RotateMasters;
 use crate::jobs::scheduling::runner::Job;
-use crate::testing::World;
+use crate::testing::{World, bytes};
 
 /// Steps the job until the code is set or clear, as `is_set` says.
 pub(super) async fn step_until(world: &World, job: &mut impl Job, code: Code, is_set: bool) {
@@ -46,5 +48,23 @@ async fn a_slow_backend_is_reported_while_it_is_a_provider() {
         }
         step_until(&world, &mut job, Code::ProviderFailing, is_provider).await;
     }
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_rotation_is_reported_while_a_node_has_another_master_key() {
+    let world = World::new().await;
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    let handle = world.handle();
+    let session = queries::sessions(&world.metadata.local()).unwrap()[0].0;
+    let same = world.jobs.shared.own_report();
+    let mut other = same.clone();
+    other.about.primary_key = "another key".to_owned();
+    let mut job = RotateMasters::default();
+
+    handle.report(session, other.encode()).await.unwrap();
+    assert_set_while_leading(&world, &mut job, Code::RotationWaiting).await;
+    handle.report(session, same.encode()).await.unwrap();
+    step_until(&world, &mut job, Code::RotationWaiting, false).await;
     world.shutdown().await;
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use node_backend::KeyPrefix;
 use node_backend::memory::MemoryBackend;
+use node_common::findings::Code;
 use raft_types::{BackendId, BackendName};
 
 use super::*;
@@ -181,5 +182,21 @@ async fn the_leader_checks_an_fs_backend() {
     assert!(request_recheck(&world.metadata, &name).await);
     assert!(is_rechecking(&world.metadata.local(), disk).unwrap());
     check_disk(&world, disk).await;
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_failing_check_is_reported_until_the_disk_responds() {
+    let world = world(2, 2).await;
+    own_disks(&world);
+    put(&world, "k", SMALL).await;
+    let script = &world.backends[0].script;
+    let fault = Fault::FailBefore(|| ErrorKind::Unavailable);
+    let rule = script.on(Operation::Head, When::Always, fault);
+    let job = RunningJob::start(&world, RecheckDisks::default());
+    world.until_code(Code::RecheckFailing, true).await;
+    script.end(rule);
+    world.until_code(Code::RecheckFailing, false).await;
+    job.stop().await;
     world.shutdown().await;
 }
