@@ -2,13 +2,17 @@
 //!
 //! The protocol is HTTP/1.1 over a stream that the caller has authenticated. A request's body is a call in JSON, and a
 //! response's body its result. A put and a get carry that JSON in a header, in hex, and the bytes in the body.
+//! Small calls can also travel together, as described in `batch`.
 
+mod batch;
 mod client;
 mod local;
 mod server;
 mod wire;
 mod write_limit;
 
+#[doc(hidden)]
+pub use batch::{MAX_BATCHED_BYTES, batches_served, with_batching};
 pub use client::{Connect, DiskIo, RemoteDisk};
 #[doc(hidden)]
 pub use local::{DirectoryChange, LocalDisk};

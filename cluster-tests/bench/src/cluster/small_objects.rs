@@ -124,7 +124,7 @@ pub(super) fn repair(plan: &Plan, cluster: &mut InitCluster, write_rate: f64) ->
         name: format!("repair of a lost disk with {lost} replicas"),
         value: lost as f64 / seconds,
         unit: "per second",
-        goal: Goal::AtLeast(write_rate.round()),
+        goal: Goal::AtLeast((2.0 * write_rate).round()),
         detail: json!({ "replicas": lost, "seconds": seconds }),
     })
 }

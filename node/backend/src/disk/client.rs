@@ -10,15 +10,16 @@ use http::{Request, Response};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Body as _, Incoming};
+use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::{Connected, Connection};
-use hyper_util::client::legacy::{Client, ResponseFuture};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use raft_types::BackendName;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::wire::{self, BoxError, Call, Failure, Listed, Stat, WireBody};
+use super::batch::Batcher;
+use super::wire::{self, BoxError, Call, Failure, Listed, SendRequest, Stat, WireBody};
 use super::write_limit::WriteLimit;
 use crate::body::Body;
 use crate::capabilities::Capabilities;
@@ -50,7 +51,8 @@ pub type Connect = Arc<dyn Fn() -> BoxFuture<'static, io::Result<Box<dyn DiskIo>
 /// Another node's disk, with its own connection pool.
 pub struct RemoteDisk {
     name: Arc<BackendName>,
-    send: Box<dyn Fn(Request<WireBody>) -> ResponseFuture + Send + Sync>,
+    send: SendRequest,
+    batcher: Batcher,
 }
 
 impl RemoteDisk {
@@ -64,10 +66,10 @@ impl RemoteDisk {
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(MAX_IDLE)
             .build(connector);
-        Self {
-            name: Arc::new(name),
-            send: Box::new(move |request| pool.request(request)),
-        }
+        let name = Arc::new(name);
+        let send: SendRequest = Arc::new(move |request| pool.request(request));
+        let batcher = Batcher::new(Arc::clone(&name), Arc::clone(&send));
+        Self { name, send, batcher }
     }
 
     fn unavailable(&self, operation: Operation, cause: impl Into<BoxError>) -> Error {
@@ -122,6 +124,14 @@ fn head(stat: &Stat) -> Head {
     }
 }
 
+fn stored(stat: &Stat) -> Stored {
+    Stored {
+        size: stat.size,
+        evidence: stat.evidence(),
+        version: None,
+    }
+}
+
 impl Backend for RemoteDisk {
     fn name(&self) -> &Arc<BackendName> {
         &self.name
@@ -144,7 +154,13 @@ impl Backend for RemoteDisk {
             let failure = Arc::new(Mutex::new(None));
             let failed = Arc::clone(&failure);
             let bytes = match body.into_memory() {
-                Ok(bytes) => wire::whole(bytes),
+                Ok(bytes) => {
+                    if let Some(result) = self.batcher.call(&call, &bytes).await {
+                        let (stat, _) = result.map_err(|error| error.with_key(key))?;
+                        return Ok(stored(&stat));
+                    }
+                    wire::whole(bytes)
+                }
                 // A stream is chunked, so the other node sees its end only if it has not failed.
                 Err(body) => {
                     let frames = body.map_ok(Frame::data).map_err(move |error| {
@@ -154,19 +170,15 @@ impl Backend for RemoteDisk {
                     StreamBody::new(frames).boxed_unsync()
                 }
             };
-            let stored = self.call::<Stat>(Operation::Put, call, Some(bytes)).await;
-            let stat = stored.map_err(|error| {
+            let result = self.call::<Stat>(Operation::Put, call, Some(bytes)).await;
+            let stat = result.map_err(|error| {
                 let own = failure
                     .lock()
                     .take()
                     .map(|own| Error::new(ErrorKind::Body(own), Operation::Put, &self.name));
                 own.unwrap_or(error).with_key(key)
             })?;
-            Ok(Stored {
-                size: stat.size,
-                evidence: stat.evidence(),
-                version: None,
-            })
+            Ok(stored(&stat))
         })
     }
 
@@ -176,6 +188,13 @@ impl Backend for RemoteDisk {
                 key: key.as_str().to_owned(),
                 range: options.range.map(|range| (range.offset(), range.length())),
             };
+            if let Some(result) = self.batcher.call(&call, &[]).await {
+                let (stat, data) = result.map_err(|error| error.with_key(key))?;
+                return Ok(Download {
+                    head: head(&stat),
+                    body: ReadBody::from_bytes(data),
+                });
+            }
             let response = self
                 .send(Operation::Get, &call, None)
                 .await
@@ -199,17 +218,17 @@ impl Backend for RemoteDisk {
     }
 
     fn head<'a>(&'a self, key: &'a BackendKey) -> Reply<'a, Head> {
-        let stat = self.call(
-            Operation::Head,
-            Call::Head {
+        Box::pin(async move {
+            let call = Call::Head {
                 key: key.as_str().to_owned(),
-            },
-            None,
-        );
-        Box::pin(
-            stat.map_ok(|stat| head(&stat))
-                .map_err(|error| error.with_key(key)),
-        )
+            };
+            let batched = self.batcher.call(&call, &[]).await;
+            let stat = match batched {
+                Some(result) => result.map(|(stat, _)| stat),
+                None => self.call::<Stat>(Operation::Head, call, None).await,
+            };
+            stat.map(|stat| head(&stat)).map_err(|error| error.with_key(key))
+        })
     }
 
     fn delete<'a>(&'a self, targets: &'a [Target]) -> Reply<'a, Vec<Result<()>>> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::header::CONTENT_LENGTH;
-use http::{Request, Response, StatusCode};
+use http::{Request, Response};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Incoming;
@@ -15,17 +15,16 @@ use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use raft_types::BackendName;
-use raft_types::checksum::Crc64;
 
-use super::DiskIo;
 use super::local::LocalDisk;
-use super::wire::{self, BoxError, Call, Failure, Listed, Stat, WireBody};
+use super::wire::{self, BoxError, Call, Failure, Listed, Stat, WireBody, invalid};
+use super::{DiskIo, batch};
 use crate::body::Body;
 use crate::download::{ByteRange, Download};
 use crate::fs::Packing;
 use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{IncompleteId, ListRequest, Listing, Position, Target, TargetKind};
-use crate::port::{Backend, GetOptions, PutMode, PutOptions};
+use crate::port::{Backend, GetOptions};
 use crate::space::Reserve;
 
 /// Limits the read buffer of a connection, and still lets it queue a second piece of a file.
@@ -43,10 +42,6 @@ pub struct DiskServer {
 struct Disk {
     local: Arc<LocalDisk>,
     is_served: bool,
-}
-
-fn invalid(cause: impl ToString) -> Failure {
-    Failure::of("invalid", cause)
 }
 
 impl DiskServer {
@@ -113,11 +108,7 @@ impl DiskServer {
     /// Answers the requests on a stream until it ends.
     pub async fn serve(self: Arc<Self>, stream: impl DiskIo) {
         let service = hyper::service::service_fn(|request| async {
-            Ok::<_, Infallible>(self.answer(request).await.unwrap_or_else(|failure| {
-                let mut response = Response::new(wire::to_body(&failure));
-                *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
-                response
-            }))
+            Ok::<_, Infallible>(self.answer(request).await.unwrap_or_else(Failure::into_response))
         });
         if let Err(error) = http1::Builder::new()
             .max_buf_size(MAX_BUFFER)
@@ -134,15 +125,24 @@ impl DiskServer {
         let disk = disk
             .filter(|disk| disk.is_served)
             .ok_or_else(|| Failure::of("unavailable", "its node does not serve it yet"))?;
-        if request.headers().contains_key(wire::HEADER) {
-            put(&disk.local, request).await
-        } else {
-            call(&disk.local, request.into_body()).await
-        }
+        dispatch(disk.local, request).await
     }
 }
 
-async fn put(backend: &LocalDisk, request: Request<Incoming>) -> Result<Response<WireBody>, Failure> {
+pub(super) async fn dispatch(
+    backend: Arc<dyn Backend>,
+    request: Request<Incoming>,
+) -> Result<Response<WireBody>, Failure> {
+    if request.headers().contains_key(batch::HEADER) {
+        Ok(Response::new(batch::serve(backend, request.into_body()).await?))
+    } else if request.headers().contains_key(wire::HEADER) {
+        put(&*backend, request).await
+    } else {
+        call(&*backend, request.into_body()).await
+    }
+}
+
+async fn put(backend: &dyn Backend, request: Request<Incoming>) -> Result<Response<WireBody>, Failure> {
     let Call::Put {
         key,
         length,
@@ -152,14 +152,7 @@ async fn put(backend: &LocalDisk, request: Request<Incoming>) -> Result<Response
     else {
         return Err(invalid("only a put has a body"));
     };
-    let options = PutOptions {
-        mode: if replace {
-            PutMode::Replace
-        } else {
-            PutMode::Create
-        },
-        checksum: crc64.map(Crc64),
-    };
+    let options = wire::put_options(replace, crc64);
     let source = Arc::new(Mutex::new(request.into_body().into_data_stream().fuse()));
     let pieces = || {
         let source = Arc::clone(&source);
@@ -181,7 +174,7 @@ async fn put(backend: &LocalDisk, request: Request<Incoming>) -> Result<Response
     ))))
 }
 
-async fn call(backend: &LocalDisk, body: Incoming) -> Result<Response<WireBody>, Failure> {
+async fn call(backend: &dyn Backend, body: Incoming) -> Result<Response<WireBody>, Failure> {
     let parsed = |key: &str| BackendKey::parse(key).map_err(invalid);
     let folder = |prefix: &str| KeyPrefix::parse(prefix).map_err(invalid);
     let result = match wire::from_body(body).await.map_err(invalid)? {

@@ -4,20 +4,22 @@ use std::error::Error as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
+use hyper_util::client::legacy::ResponseFuture;
 use raft_types::BackendName;
 use raft_types::checksum::Crc64;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, ErrorKind, Operation};
-use crate::port::Evidence;
+use crate::port::{Evidence, PutMode, PutOptions};
 
 pub(super) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 pub(super) type WireBody = UnsyncBoxBody<Bytes, BoxError>;
+pub(super) type SendRequest = Arc<dyn Fn(Request<WireBody>) -> ResponseFuture + Send + Sync>;
 
 pub(super) const HEADER: &str = "x-message";
 /// A page or batch of the longest keys, escaped, needs less.
@@ -53,6 +55,17 @@ pub(super) enum Call {
     },
 }
 
+pub(super) fn put_options(replace: bool, crc64: Option<u64>) -> PutOptions {
+    PutOptions {
+        mode: if replace {
+            PutMode::Replace
+        } else {
+            PutMode::Create
+        },
+        checksum: crc64.map(Crc64),
+    }
+}
+
 /// The result of a put, get or head.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Stat {
@@ -83,7 +96,7 @@ pub(super) struct Listed {
     pub(super) next: Option<(String, Option<String>)>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Failure {
     kind: String,
     message: String,
@@ -121,6 +134,16 @@ impl Failure {
         }
     }
 
+    pub(super) fn is_invalid(&self) -> bool {
+        self.kind == "invalid"
+    }
+
+    pub(super) fn into_response(self) -> Response<WireBody> {
+        let mut response = Response::new(to_body(&self));
+        *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
+        response
+    }
+
     pub(super) fn into_error(self, operation: Operation, backend: &Arc<BackendName>) -> Error {
         let (Self { kind, message }, error) = (self, |kind| Error::new(kind, operation, backend));
         let kind = match kind.as_str() {
@@ -136,6 +159,10 @@ impl Failure {
         };
         error(kind).with_source(message)
     }
+}
+
+pub(super) fn invalid(cause: impl ToString) -> Failure {
+    Failure::of("invalid", cause)
 }
 
 pub(super) fn to_body(message: &impl Serialize) -> WireBody {

@@ -1,6 +1,7 @@
 //! Weighted concurrency limits: several transfers of small replicas between node disks share one slot.
 //!
-//! Such a transfer mostly waits for disk and log syncs, which concurrent transfers share.
+//! Such a transfer mostly waits for disk and log syncs, which concurrent transfers share. Their calls to other
+//! nodes travel in batches.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::replicas::Backends;
 pub(super) const SLOT: u32 = 8;
 
 /// The largest small replica. Small replicas pass through the leader, so this bounds the load on its link.
-pub(super) const SMALL_BYTES: u64 = 8 << 10;
+pub(super) const SMALL_BYTES: u64 = node_backend::disk::MAX_BATCHED_BYTES;
 
 #[derive(Clone, Debug)]
 pub(super) struct Slots(Arc<Semaphore>);

@@ -7,6 +7,7 @@ mod salvage;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use node_backend::disk::with_batching;
 use node_common::names;
 use node_planner::Availability;
 use node_planner::repair::{
@@ -187,7 +188,8 @@ impl RepairTask {
         {
             return Ok(Flow::Continue(()));
         }
-        self.act(action, &record, &transfer).await
+        let is_batched = self.shares_slot() && transfer.shard.is_none();
+        with_batching(is_batched, self.act(action, &record, &transfer)).await
     }
 
     /// Returns whether the task had to acquire a permit. Then its plan may be outdated.
