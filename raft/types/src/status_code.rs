@@ -273,6 +273,9 @@ catalogue! {
     ClassFull = "class-full", Problem, after 0,
         "Too few backends of a storage class take writes."
         => "Raise their quotas, or add a backend to the class.";
+    RebalanceNeeded = "rebalance-needed", Problem, after 0,
+        "A repair or drain needs space that moving other replicas would free."
+        => "Run `holdfast admin backends rebalance`, with the settings that the message names.";
     HistoryBlocksWrites = "history-blocks-writes", Problem, after 0,
         "Writes are refused for space that history holds."
         => "Shorten a history window, delete snapshots or add storage.";

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use super::demands::ClusterDemands;
 use super::notice::Notice;
 use super::plan::Planner;
+use crate::jobs::repair::rebalance_advice;
 use crate::jobs::{JobError, JobId, Pass, Shared, goals};
 use crate::node_report::Demand;
 use crate::replicas::{BackendView, Capacity, Cut, Cuts, Eviction, Space};
@@ -93,6 +94,7 @@ impl Relief {
         shared.shortage.headroom.lock().clear();
         shared.local_status.set_problem(Code::HistoryBlocksWrites, None);
         shared.local_status.set_problem(Code::HistoryBlocksRepair, None);
+        shared.local_status.set_problem(Code::RebalanceNeeded, None);
     }
 
     /// Puts backends under pressure, and returns the history that must go too.
@@ -169,6 +171,10 @@ impl Relief {
                 put_under_pressure(shared, space.backend);
             }
         }
+        let blobs = unplaced.iter().map(|file| file.blob);
+        // A damaged row of another blob must not keep space from being freed. The repair walk reports it.
+        let advice = rebalance_advice(&shared.backends, view, &goals, blobs).unwrap_or_default();
+        shared.local_status.set_problem(Code::RebalanceNeeded, advice);
         let is_repairing = shared.may_run(JobId::Repair) && shared.may_run(JobId::Replicate);
         let mut cuts = Cuts::new();
         if !is_repairing || planner.for_repair(&unplaced, view.applied_index())?.is_empty() {

@@ -5,6 +5,7 @@
 //! planned by `node_planner::repair`. Commands are validated against rows, not Raft terms, so a task that outlives
 //! its node's leadership at worst creates a surplus replica.
 
+mod advice;
 mod backoff;
 mod baseline;
 mod claims;
@@ -28,6 +29,7 @@ mod walk;
 mod work;
 mod worker_pool;
 
+pub(super) use advice::rebalance_advice;
 pub(super) use claims::Claims;
 
 pub use goals::goals;

@@ -44,6 +44,14 @@ pub struct RebalancePlan {
 impl RebalancePlan {
     /// Backends that are cordoned, draining or down neither give nor take.
     pub fn new(backends: &Backends, tables: &View) -> Result<Self, Fault> {
+        Self::with_strategy(backends, tables, backends.policy().maintenance.rebalance.strategy)
+    }
+
+    pub(super) fn with_strategy(
+        backends: &Backends,
+        tables: &View,
+        strategy: RoutingStrategy,
+    ) -> Result<Self, Fault> {
         let policy = backends.policy();
         let mut survey = backends.survey(tables)?;
         survey.sort_by_key(|view| view.candidate().rank);
@@ -53,7 +61,7 @@ impl RebalancePlan {
         let has_classes = queries::has_feature(tables, Feature::ErasureCoding)?;
         let mut groups = Vec::new();
         for tier in tiers(&policy, names, has_classes) {
-            groups.push(balance_of(&tier, &survey, backends));
+            groups.push(balance_of(&tier, &survey, strategy));
         }
         Ok(Self {
             balance: Balance::of_groups(groups),
@@ -63,7 +71,7 @@ impl RebalancePlan {
     }
 }
 
-fn balance_of(tier: &Tier, survey: &[BackendView], backends: &Backends) -> Balance {
+fn balance_of(tier: &Tier, survey: &[BackendView], strategy: RoutingStrategy) -> Balance {
     let mut loads = Vec::new();
     let mut bytes = 0_u64;
     let mut uses_capacity = false;
@@ -84,7 +92,6 @@ fn balance_of(tier: &Tier, survey: &[BackendView], backends: &Backends) -> Balan
         }
     }
     let ceiling = bytes.div_ceil(tier.factor.max(1).into());
-    let strategy = backends.policy().maintenance.rebalance.strategy;
     let mut balance = Balance::new(strategy, &loads, ceiling);
     // Large disks differ by little in utilization even if one is empty, so compare with the fullest.
     let utilization = |load: &Load| {

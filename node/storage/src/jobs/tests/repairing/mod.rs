@@ -1,5 +1,6 @@
 //! Tests of `repair` and `replicate`. `World::finish` verifies every replica against its blob's checksum.
 
+mod advice;
 mod classes;
 mod coding;
 mod idling;
