@@ -18,6 +18,8 @@ use crate::{AdminError, OutputFormat, consent};
 
 const POLL: Duration = Duration::from_millis(500);
 const MAX_FILE_BYTES: u64 = 64 << 10;
+const FAIL_OVER: &str = "make the other site stop serving clients, even if it is healthy, and accept writes here without \
+                         its unsent changes";
 
 #[derive(Subcommand)]
 pub(crate) enum SiteCommand {
@@ -59,7 +61,7 @@ pub(crate) enum SiteCommand {
     },
     /// Accept writes, once the other site has handed over.
     Promote {
-        /// Fail over at once, and pause lifecycle rules.
+        /// Fail over at once, and pause lifecycle rules. The other site stops serving clients.
         #[arg(long)]
         force: bool,
         /// How long to wait for the handover.
@@ -160,7 +162,7 @@ impl SiteCommand {
             }
             Self::Promote { force: true, yes, .. } => {
                 if !yes {
-                    consent::obtain("accept writes without the other site's unsent changes").await?;
+                    consent::obtain(FAIL_OVER).await?;
                 }
                 options.force = true;
                 node_cluster::warnings::print(client.promote_site(options).await?)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api_s3::documents::replication::ReplicationRules;
 use node_common::human::counted;
 use prost::Message;
-use raft_machine::{Fault, ReadTables, job_rows, queries, replication};
+use raft_machine::{Fault, ReadTables, job_rows, pair, queries, replication};
 use raft_types::commands::JobChange;
 use raft_types::current::{Command, DocumentKind, Feature};
 use raft_types::replication::{Compared, Kind, SiteRecord};
@@ -85,15 +85,23 @@ impl Stored {
     }
 }
 
-pub(crate) fn goal_digest(goal: &Compared) -> Vec<u8> {
-    queries::revision_of(raft_types::Record::encode(goal)).0.to_vec()
+/// A comparison counts only within one `period` of a site pair, in which the other site has followed without a break.
+pub(crate) fn goal_digest(goal: &Compared, period: u64) -> Vec<u8> {
+    let mut identity = raft_types::Record::encode(goal).to_vec();
+    // 0.5.0 stores no period. Its comparisons stay valid in a pair that has never switched.
+    if period > 1 {
+        identity.extend(period.to_be_bytes());
+    }
+    queries::revision_of(identity).0.to_vec()
 }
 
 /// `None` if the rule, the primary or either site's incarnation has changed since.
 pub fn last_comparison(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<Comparison>, Fault> {
     let site = replication::site(tables, bucket)?.unwrap_or_default();
     let is_settled = site.has_rule && !replication::is_comparing(tables, &site)?;
-    let goal = site.compared.as_ref().filter(|_| is_settled).map(goal_digest);
+    let period = pair::covering(tables, bucket)?.map_or(0, |pair| pair.period);
+    let goal = site.compared.as_ref().filter(|_| is_settled);
+    let goal = goal.map(|goal| goal_digest(goal, period));
     let last = Stored::read(tables, bucket)?.last;
     Ok(last.filter(|last| Some(&last.goal) == goal.as_ref()))
 }

@@ -26,6 +26,12 @@ pub fn covering(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<Pai
     }
 }
 
+/// Whether the pair covers a bucket and this site sends nothing. The bucket keeps its queue until a promotion.
+/// A bucket pair differs: it drains after its demotion.
+pub fn is_passive(tables: &impl ReadTables, bucket: BucketId) -> Result<bool, Fault> {
+    Ok(covering(tables, bucket)?.is_some_and(|pair| !pair.state.sends()))
+}
+
 /// The name of the catalog row which records that a site has confirmed feature level 9. No entry has such a name.
 #[must_use]
 pub fn level_9_row(site: ClusterId) -> String {

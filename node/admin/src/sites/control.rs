@@ -104,7 +104,7 @@ pub(super) async fn greet(
             Err(Error::Changed(why)) => {
                 let stored = read(service)
                     .await?
-                    .filter(|stored| stored.period >= other.period);
+                    .filter(|stored| !is_outranked(stored, &other));
                 next = stored.ok_or(Error::Changed(why))?;
             }
             result => result?,
@@ -115,8 +115,13 @@ pub(super) async fn greet(
     Ok(other)
 }
 
+/// Only a site that sends can fence one that sends. Its mere period may be from a promotion that was taken back.
+fn is_outranked(pair: &PairRecord, other: &Greeting) -> bool {
+    other.period > pair.period && (other.state.sends() || !pair.state.sends())
+}
+
 fn adapted(mut pair: PairRecord, other: &Greeting) -> PairRecord {
-    if other.period > pair.period {
+    if is_outranked(&pair, other) {
         pair.period = other.period;
         pair.state = if pair.state.receives() {
             PairState::Standby

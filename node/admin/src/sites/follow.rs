@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 use super::channel::Channel;
 use super::control::{self, refused};
-use super::{catalog, channel, pairing, removals, status, switching};
+use super::{catalog, channel, demotion, pairing, removals, status, switching};
 use crate::administrator::Administrator;
 use crate::service::{AdminService, fault};
 
@@ -133,11 +133,14 @@ async fn greet_and_cover(
 async fn exchange(service: &AdminService) -> Result<Option<String>, Error> {
     let (mut pair, channel) = control::connect(service).await?;
     let other = greet_and_cover(service, &mut pair, &channel).boxed().await?;
-    let mut problems = Vec::from_iter(status::role_problem(pair.state, other.state));
+    let mut problems = Vec::from_iter(status::role_problem(&pair, &other));
     problems.extend(catalog::sync(service, &pair, &channel).boxed().await?);
     if status::hold(service)?.is_none() {
         problems.extend(removals::send(service, &channel).boxed().await?);
     }
+    demotion::follow_earlier_period(service, &mut pair, &channel, &other)
+        .boxed()
+        .await?;
     Ok(problems.into_iter().next())
 }
 
@@ -178,6 +181,7 @@ async fn serve(service: &AdminService, caller: &Caller, request: SiteRequest) ->
             status::describe(service, &pair)?.problems
         }
         (ControlRequest::Compare, true) => {
+            demotion::check_standby_followed(service).boxed().await?;
             removals::compare(service).boxed().await?;
             Vec::new()
         }

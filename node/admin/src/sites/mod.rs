@@ -3,6 +3,7 @@
 mod catalog;
 mod channel;
 mod control;
+mod demotion;
 mod follow;
 mod pairing;
 mod removals;

@@ -17,7 +17,7 @@ use raft_types::records::{AccessKeyRecord, UserRecord};
 
 use super::channel::Channel;
 use super::control::{self, refused};
-use super::{catalog, status};
+use super::{catalog, demotion, status};
 use crate::service::{AdminService, require};
 
 const HOUR_MS: u64 = 60 * 60_000;
@@ -88,6 +88,10 @@ pub(super) async fn pair(
     }
     audit!(WARN, "admin.site", %admin, endpoint = %node_common::url_origin(&preview.other_endpoint), "admin is pairing this site");
     control::store(service, &mut pair).await?;
+    // A site without a pair has no period, and its clients could write.
+    if other.period == 0 {
+        demotion::forget_comparisons(service).boxed().await?;
+    }
     join.dry_run = false;
     if let Err(error) = control::call(&channel, ControlRequest::Join(join)).await {
         // Only the response may have been lost.

@@ -9,7 +9,7 @@ use node_storage::replicas::markers::{Conflict, MarkerError};
 use node_storage::replication::{self as sender, last_comparison};
 use raft::View;
 use raft_machine::{Fault, pair, queries, replication};
-use raft_types::pair::control::ControlRequest;
+use raft_types::pair::control::{ControlRequest, Greeting};
 use raft_types::pair::{PairRecord, PairState};
 use raft_types::replication::Kind;
 use raft_types::{BucketId, MillisUtc};
@@ -101,10 +101,20 @@ pub(super) fn hold(service: &AdminService) -> Result<Option<String>, Error> {
     Ok(is_held.then(|| format!("job {job} is paused or held; resume it with `holdfast admin jobs`")))
 }
 
-pub(super) fn role_problem(own: PairState, other: PairState) -> Option<String> {
+pub(super) fn role_problem(pair: &PairRecord, greeting: &Greeting) -> Option<String> {
+    const AHEAD: &str = "the standby was promoted, and has yet to follow the primary again; if this lasts, upgrade it, \
+                         or see `holdfast admin status` there";
+    let own = pair.state;
+    let other = greeting.state;
+    let is_handed_over = own == PairState::HandedOver || other == PairState::HandedOver;
     let problem = match (own.sends(), other.sends()) {
         (true, true) => "both sites accept writes; run `site demote --force` at one",
-        (false, false) => "neither site accepts writes; run `site promote` at one",
+        (false, false) if is_handed_over => "neither site accepts writes; run `site promote` at one",
+        (false, false) => {
+            "neither site accepts writes; run `site promote --force` at the one with the latest data"
+        }
+        (true, false) if other.receives() && greeting.period > pair.period => AHEAD,
+        (false, true) if own.receives() && pair.period > greeting.period => AHEAD,
         _ if own.receives() || other.receives() => return None,
         _ => "the former primary is fenced; run `site demote` or `site promote` there",
     };
@@ -182,7 +192,7 @@ async fn add_other(service: &AdminService, status: &mut SiteStatus) -> Result<()
     let other = control::call(&channel, ControlRequest::Check).await?;
     status.other_role = Some(role_name(other.state).to_owned());
     let problems = &mut status.problems;
-    problems.extend(role_problem(pair.state, other.state));
+    problems.extend(role_problem(&pair, &other));
     problems.extend(
         other
             .notes

@@ -33,7 +33,7 @@ pub(super) async fn demote(
     if pair.state.sends() && !options.force {
         let other = control::greet(service, &mut pair, &channel).await?;
         if pair.state.sends() {
-            return match status::role_problem(pair.state, other.state) {
+            return match status::role_problem(&pair, &other) {
                 Some(problem) => waiting(service, problem, false).await,
                 None => switch(service, admin, pair, &channel, options).boxed().await,
             };
@@ -70,7 +70,7 @@ async fn switch(
     if let Some(why) = status::hold(service)? {
         return Err(refused(why));
     }
-    check_standby(service, channel).await.map_err(refused)?;
+    check_standby(service, &pair, channel).await.map_err(refused)?;
     if let Some(why) = catalog_delay(service, &pair, channel).await {
         return waiting(service, why, options.is_comparing).await;
     }
@@ -121,7 +121,7 @@ async fn drain(
         let removal = status::unsent_removals(service, 0)?;
         match queue.or(removal).or(catalog) {
             Some(why) => *delay = why,
-            None => return check_standby(service, channel).await,
+            None => return check_standby(service, pair, channel).await,
         }
         sleep(LOOK_EVERY).await;
     }
@@ -133,9 +133,9 @@ async fn send_removals(service: &AdminService, channel: &Channel) -> Result<(), 
     problems.first().map_or(Ok(()), |why| Err(refused(why)))
 }
 
-async fn check_standby(service: &AdminService, channel: &Channel) -> Result<(), Error> {
+async fn check_standby(service: &AdminService, pair: &PairRecord, channel: &Channel) -> Result<(), Error> {
     let other = control::call(channel, ControlRequest::Check).await?;
-    if !other.state.receives() {
+    if !other.state.receives() || other.period > pair.period {
         return Err(refused("the other site is no longer a standby"));
     }
     control::check_encryption(service, &other)
@@ -209,6 +209,11 @@ pub(super) async fn promote(
         Err(why) if is_waiting => return waiting(service, why.to_string(), true).await,
         Err(why) => return Err(refused(format!("{why}. To fail over regardless, add --force"))),
     };
+    let is_handed_over = other.state == PairState::HandedOver && other.period == pair.period;
+    if !other.state.sends() && !is_handed_over && pair.state != PairState::Primary {
+        return Err(refused("the other site has not handed over; add --force"));
+    }
+    // The primary can hand over only to a standby.
     if pair.state == PairState::Fenced {
         rejoin(service, admin, &mut pair, &channel).await?;
     }
@@ -217,9 +222,6 @@ pub(super) async fn promote(
         return waiting(service, why.to_owned(), true).await;
     }
     if pair.state != PairState::Primary {
-        if other.state != PairState::HandedOver || other.period != pair.period {
-            return Err(refused("the other site has not handed over; add --force"));
-        }
         pair.period = pair.period.saturating_add(1);
         enter(service, admin, &mut pair, PairState::Primary).await?;
     }
@@ -234,7 +236,8 @@ pub(super) async fn fail_over(service: &AdminService, admin: &Admin) -> Result<S
     const PAUSE: &str = "versions may be missing since a fail-over; `jobs resume lifecycle` ends the pause";
     let (mut pair, channel) = control::connect(service).await?;
     // If the other site is up, this learns the period to exceed.
-    let _ = control::greet(service, &mut pair, &channel).await;
+    let other = control::greet(service, &mut pair, &channel).await;
+    let latest = other.map_or(0, |other| other.period).max(pair.period);
     let received = status::describe(service, &pair)?.buckets;
     if pair.state != PairState::Primary {
         let clock = feed::latest_clock(&service.metadata.local()).map_err(fault)?;
@@ -242,7 +245,7 @@ pub(super) async fn fail_over(service: &AdminService, admin: &Admin) -> Result<S
         let pause = JobId::Lifecycle.control(JobChange::Pause(PAUSE.to_owned()));
         service.change_bucket(pause).boxed().await?;
         // This outranks a planned promotion that the other site may have made meanwhile.
-        pair.period = pair.period.saturating_add(2);
+        pair.period = latest.saturating_add(2);
         enter(service, admin, &mut pair, PairState::Primary).await?;
         node_cluster::warnings::add([format!("job lifecycle is paused: {PAUSE}")]);
     }

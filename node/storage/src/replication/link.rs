@@ -49,11 +49,17 @@ pub struct Link {
 impl Link {
     pub async fn open(gateway: &Gateway, bucket: BucketId) -> Result<Self, Error> {
         let metadata = &gateway.parts.metadata;
-        let view = metadata.view(metadata.barrier()).await?.tables().clone();
+        let latest = metadata.view(metadata.barrier()).await?;
+        let view = latest.tables().clone();
         let no_rule = || Error::bucket("the bucket has no replication rule");
         let record = queries::bucket(&view, bucket)?.ok_or_else(no_rule)?;
         let site = replication::site(&view, bucket)?.ok_or_else(no_rule)?;
         let pair = pair::covering(&view, bucket)?.map(Arc::new);
+        if pair.is_some() {
+            // This loads the link key of the pair's row. A node that serves no client has not done so.
+            Box::pin(gateway.parts.access.as_of(&latest)).await?;
+        }
+        drop(latest);
         let (rules, since) = if pair.is_some() {
             let rules = ReplicationRules::whole_bucket(SITE_USER, record.name.as_str());
             (rules, VersionId::from_bytes([0; 16]))
@@ -114,6 +120,16 @@ impl Link {
         self.pair.as_ref().is_some_and(|pair| pair.state.sends())
     }
 
+    /// See [`pair::is_passive`].
+    fn is_passive(&self) -> bool {
+        self.pair.is_some() && !self.is_mirror()
+    }
+
+    /// The period of the site pair, or 0.
+    pub(crate) fn period(&self) -> u64 {
+        self.pair.as_ref().map_or(0, |pair| pair.period)
+    }
+
     /// A destination that is or was part of a pair is never treated as plain, which would duplicate its versions.
     async fn describe(&self, own_instance: &str) -> Result<Option<PeerSite>, Error> {
         let why_plain = match self.writer()?.call_peer(PeerRequest::Describe.encode()).await {
@@ -168,9 +184,10 @@ impl Link {
         Ok(())
     }
 
-    /// `false` if this bucket is the standby and the destination its primary.
+    /// `false` if this bucket is the standby and the destination its primary, or if its site sends nothing.
     pub fn accepts_versions(&self) -> Result<bool, Error> {
         match &self.peer {
+            _ if self.is_passive() => Ok(false),
             Some(peer) if peer.role == Some(Role::Primary) && self.site.is_standby() => Ok(false),
             Some(peer) if peer.role == Some(Role::Primary) && self.pair.is_some() => Err(Error::bucket(
                 "the other site accepts no replicas; see `holdfast admin site status`",
@@ -233,6 +250,13 @@ impl Link {
 
     /// Tells a peer what is pending here, and returns the users and documents that it lacks.
     pub async fn report(&self) -> Result<Gaps, Error> {
+        // Another standby would take it for its primary's.
+        if self.is_passive() {
+            return Ok(Gaps {
+                users: Vec::new(),
+                documents: Vec::new(),
+            });
+        }
         let gateway = self.gateway.clone();
         let bucket = self.bucket;
         let read = move || gateway.replication_report(&gateway.parts.metadata.local(), bucket);

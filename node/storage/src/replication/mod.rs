@@ -15,6 +15,7 @@ mod plain;
 mod remove;
 mod send;
 mod status;
+mod unqueue;
 mod verify;
 
 pub use error::Error;
@@ -25,6 +26,7 @@ pub use hold::BucketHold;
 pub use link::Link;
 pub(crate) use send::Slots;
 pub use status::{Status, status};
+pub use unqueue::unqueue_commands;
 pub use verify::{Difference, Verification};
 
 pub use crate::comparisons::{Comparison, disabled_rule, last_comparison, wake_command, wake_count};

@@ -42,7 +42,8 @@ async fn turn(shared: &Shared, bucket: BucketId, has_failed: bool) -> Result<(),
     let answered = before.last.as_ref().map_or(0, |last| last.request);
     let is_wanted = has_peer(&site) || (answered < request && !replication::is_comparing(&view, &site)?);
     let has_work = is_wanted && !before.follows(&site) && (is_due || has_failed || site.is_standby());
-    let may_run = shared.may_run(JOB) && !pair::awaits_catalog(&view, bucket)?;
+    let may_run =
+        shared.may_run(JOB) && !pair::awaits_catalog(&view, bucket)? && !pair::is_passive(&view, bucket)?;
     if !has_work || !may_run || !queries::has_feature(&view, Feature::SiteComparisons)? {
         return Ok(());
     }
@@ -67,7 +68,7 @@ async fn turn(shared: &Shared, bucket: BucketId, has_failed: bool) -> Result<(),
 
 /// Compares up to the next checkpoint whose key fits into the row.
 async fn advance(shared: &Shared, link: &Link, stored: &mut Stored, request: u64) -> Result<(), Error> {
-    let goal = goal_digest(&link.goal);
+    let goal = goal_digest(&link.goal, link.period());
     stored.running.take_if(|running| running.goal != goal);
     loop {
         let running = stored.running.get_or_insert_with(|| Comparison {

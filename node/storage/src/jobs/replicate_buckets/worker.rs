@@ -165,6 +165,10 @@ impl Worker {
             }
         }
         self.follow_operator()?;
+        if pair::is_passive(&self.shared.metadata.local(), self.bucket)? {
+            self.recover();
+            return Ok(false);
+        }
         let is_unannounced = pair::awaits_catalog(&self.shared.metadata.local(), self.bucket)?;
         if raft_time::monotonic() < self.resume_at || !self.shared.may_run(JOB) || is_unannounced {
             return Ok(false);

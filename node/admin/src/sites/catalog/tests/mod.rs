@@ -5,6 +5,7 @@ mod levels;
 mod link_key;
 mod pairing;
 mod revocations;
+mod roles;
 mod switches;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -283,7 +284,7 @@ impl SiteHandler for Node {
                 Ok(SiteRequest::Control(_)) => {
                     let greeting = Greeting {
                         state: self.pair().state,
-                        period: 1,
+                        period: self.pair().period,
                         authorities: String::new(),
                         notes: Vec::new(),
                         encrypts: control::encrypts(&self.service).unwrap(),

@@ -10,7 +10,7 @@ use raft_types::{ClusterId, MillisUtc};
 
 use super::*;
 
-async fn covered(state: PairState) -> Source {
+pub(super) async fn covered(state: PairState) -> Source {
     let source = Source::without_rule().await;
     let there = Arc::<Destination>::clone(&source.there);
     source

@@ -49,6 +49,8 @@ pub(super) struct State {
     pub(super) is_old: bool,
     pub(super) unlistable_key: Option<String>,
     pub(super) peer_requests: Vec<PeerRequest>,
+    /// Peer requests of any kind.
+    pub(super) peer_calls: usize,
     /// Listings and HEADs.
     pub(super) reads: usize,
     /// Including the refused ones.
@@ -246,6 +248,7 @@ impl VersionedStore for Destination {
         if state.role.is_none() {
             return Box::pin(ready(Err(self.error(ErrorKind::Denied))));
         }
+        state.peer_calls += 1;
         let request = PeerRequest::decode(request).unwrap();
         let response = match request {
             PeerRequest::Describe => PeerResponse::Site(PeerSite {

@@ -7,6 +7,7 @@ mod guards;
 mod isolation;
 mod named_keys;
 mod retries;
+mod site_roles;
 mod verification;
 
 use std::sync::Arc;
