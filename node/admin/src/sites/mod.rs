@@ -9,6 +9,7 @@ mod pairing;
 mod removals;
 mod status;
 mod switching;
+mod windows;
 
 use api_admin::authenticated_admin;
 use api_admin::port::Error;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use node_storage::replication::{Link, is_retried, wake_command};
 use raft::View;
-use raft_machine::{Fault, pair, queries, replication};
+use raft_machine::{Fault, history, pair, queries, replication};
 use raft_types::current::{DeleteResult, DocumentKind, Outcome, Rejection};
 use raft_types::pair::control::ControlRequest;
 use raft_types::pair::peer::SiteRequest;
@@ -93,7 +93,9 @@ pub(super) async fn cover(service: &AdminService, pair: &PairRecord) -> Result<(
     let left_out = uncovered(service, &view, pair)?;
     for (id, record) in queries::buckets_after(&view, None, usize::MAX).map_err(fault)? {
         let is_due = match replication::site(&view, id).map_err(fault)? {
-            Some(site) if site.is_covered() => pair.state.receives() && !site.is_protected,
+            Some(site) if site.is_covered() => {
+                pair.state.receives() && history::needs_site_window(&view, id, &site).map_err(fault)?
+            }
             _ => pair.state.sends() && !left_out.contains_key(record.name.as_str()),
         };
         if is_due {

@@ -14,7 +14,7 @@ use raft_types::pair::{PairRecord, PairState};
 use raft_types::replication::Kind;
 use raft_types::{BucketId, MillisUtc};
 
-use super::{catalog, control, removals};
+use super::{catalog, control, removals, windows};
 use crate::service::{AdminService, fault};
 
 const MAX_LAG_MS: u64 = 15 * 60_000;
@@ -141,6 +141,10 @@ pub(super) fn describe(service: &AdminService, pair: &PairRecord) -> Result<Site
     status.period = pair.period;
     status.problems.extend(hold(service)?);
     status.warnings.extend(unsent_removals(service, 0)?);
+    if pair.state == PairState::Primary {
+        let protected = windows::warnings(&service.metadata.local(), service.metadata.agreed_now());
+        status.warnings.extend(protected.map_err(fault)?);
+    }
     for bucket in buckets(service, pair)? {
         let shown = bucket.shown;
         let named = |what: &str| format!("bucket {}: {what}", shown.bucket);

@@ -263,6 +263,13 @@ async fn enter(
     pair.state = state;
     control::store(service, pair).await?;
     audit!(WARN, "admin.site", %admin, ?state, period = pair.period, "admin changed this site's role");
+    if state == PairState::Primary {
+        // The job returns the buckets' own windows. If this fails, it does so at its next scan.
+        let _ = service
+            .change_bucket(JobId::History.control(JobChange::Run))
+            .boxed()
+            .await;
+    }
     Ok(())
 }
 

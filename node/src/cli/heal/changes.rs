@@ -194,7 +194,10 @@ fn history_change(bucket: &str, change: HistoryChange) -> Vec<String> {
         HistoryChange::SetWindow(window) => format!("change  bucket {bucket}: history {window:?}"),
         HistoryChange::ResetWindow => format!("change  bucket {bucket}: default history window"),
         HistoryChange::SetSchedule(schedule) => format!("change  bucket {bucket}: snapshot {schedule:?}"),
-        HistoryChange::FollowDefault | HistoryChange::Expire(_) | HistoryChange::Evict(_) => {
+        HistoryChange::FollowDefault
+        | HistoryChange::EndSiteWindow
+        | HistoryChange::Expire(_)
+        | HistoryChange::Evict(_) => {
             return Vec::new();
         }
     };

@@ -2,6 +2,7 @@
 
 mod noncurrent;
 pub(crate) mod rewind;
+mod site_window;
 mod walk;
 
 use bytes::Bytes;
@@ -22,6 +23,7 @@ use crate::rows;
 #[doc(hidden)]
 pub use noncurrent::{live_noncurrent, removed_noncurrent};
 pub use rewind::needs_merge;
+pub use site_window::{needs_site_window, site_window_end};
 pub use walk::{KeyAt, PastObject, Walk, object_at};
 
 /// The position after every command.

@@ -91,11 +91,14 @@ impl Model {
             HistoryChange::SetWindow(window) => {
                 self.history_mut(bucket).settings.has_own_window = true;
                 self.use_window(bucket, *window);
+                self.note_new_window(bucket);
             }
             HistoryChange::ResetWindow => {
                 self.history_mut(bucket).settings.has_own_window = false;
                 self.follow_default_window(bucket);
+                self.note_new_window(bucket);
             }
+            HistoryChange::EndSiteWindow => return self.end_site_window(bucket),
             HistoryChange::FollowDefault => self.follow_default_window(bucket),
             HistoryChange::SetSchedule(schedule) => {
                 self.bucket_or_none(bucket)?;
@@ -200,6 +203,7 @@ impl Model {
             history
                 .removed
                 .insert((key.clone(), version), RemovedVersion { entry, removed });
+            self.note_standby_loss(bucket);
         }
         is_kept
     }

@@ -59,6 +59,7 @@ mod rotation;
 mod secrets;
 mod session;
 mod shard;
+mod site_window;
 mod take_over;
 mod transfer;
 mod undelete;

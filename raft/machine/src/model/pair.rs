@@ -2,7 +2,6 @@
 
 use raft_types::commands::{BucketTarget, ChangeObject, ObjectChange};
 use raft_types::current::{Command, DeleteResult, Deletions, Feature, Outcome, Rejection};
-use raft_types::history::{HistoryChange, Window};
 use raft_types::pair::removals::{Removal, Removals};
 use raft_types::pair::{PairChange, PairRecord, PairState};
 use raft_types::records::{ClassSet, ObjectRecord, RetentionMode, VersionEntry};
@@ -79,19 +78,6 @@ impl Model {
             site.is_standby = state != Some(PairState::Primary);
         }
         Ok(Outcome::Done)
-    }
-
-    pub(super) fn protect(&mut self, bucket: BucketId) -> Result<(), No> {
-        if self.follows_site(bucket) && !self.sites[&bucket].is_protected {
-            self.site_mut(bucket).is_protected = true;
-            let least = self.pair.as_ref().map_or(0, |pair| pair.history_millis);
-            let window = Window {
-                millis: least.max(self.history_mut(bucket).settings.window_millis),
-                is_protected: true,
-            };
-            self.change_history(bucket, &HistoryChange::SetWindow(window))?;
-        }
-        Ok(())
     }
 
     fn follow_removals(&mut self, batch: &Removals) -> Result<Outcome, No> {

@@ -136,4 +136,6 @@ features! {
     ExactEviction since 9: "a full backend evicts only as much of a batch delete as it needs",
     /// An Allow may name unknown actions, and notification rules can send MinIO's event names.
     ClientCompatibility since 9: "unknown actions in an `Allow`, and MinIO's `eventName`",
+    /// A site pair remembers the history window that it replaces.
+    SiteWindows since 9: "a promoted site gets its own history windows back",
 }

@@ -48,6 +48,9 @@ choice! {
         11 => RestoreBucket(BucketName),
         /// Like `Expire` for lack of space, but can stop within a millisecond. Needs feature level 9.
         12 => Evict(EvictHistory),
+        /// Replaces the window of a site pair with the bucket's own. Rejected with `NoSuchRow` unless that is due.
+        /// Needs feature level 9.
+        13 => EndSiteWindow,
     }
 }
 

@@ -16,8 +16,8 @@ pub use commands::{
 };
 pub use keys::{DroppedDocumentsKey, HistoryKey, RemovalKey, RemovedVersionKey, SnapshotKey, TimeMarkKey};
 pub use records::{
-    DeletedBucket, DroppedDocuments, HistoryRecord, Point, RemovalRecord, RemovedVersion, Schedule,
-    SnapshotRecord, TimeMark, Window,
+    DeletedBucket, DroppedDocuments, HistoryRecord, ImposedWindow, Point, RemovalRecord, RemovedVersion,
+    Schedule, SiteWindow, SnapshotRecord, TimeMark, Window,
 };
 
 /// The longest window, in milliseconds: 366 days.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::codec::record;
+use crate::codec::{choice, record};
 use crate::ids::VersionId;
 use crate::names::ObjectKey;
 use crate::records::document_kind::DocumentKind;
@@ -17,6 +17,30 @@ record! {
         1 => millis: u64,
         /// Whether a lack of space refuses writes instead of shortening the window.
         2 => is_protected: bool,
+    }
+}
+
+choice! {
+    /// Where the window of a bucket that has received from a site pair comes from.
+    #[derive(Copy)]
+    pub enum SiteWindow {
+        /// The pair has replaced the bucket's own.
+        1 => Imposed(ImposedWindow),
+        /// The admin has set it at a standby. It stays in every role.
+        2 => Chosen,
+        /// It is the bucket's own, which the pair replaces when this site next receives.
+        3 => Own,
+    }
+}
+
+record! {
+    /// What ends the protected window of a site pair.
+    #[derive(Copy)]
+    pub struct ImposedWindow {
+        /// The window that returns; `None` for the cluster's default.
+        1 => own: Option<Window>,
+        /// When a version last entered the history while this site was a standby.
+        2 => last_loss: Option<MillisUtc>,
     }
 }
 
@@ -109,6 +133,8 @@ record! {
         13 => deleted: Option<Box<DeletedBucket>>,
         /// The millisecond within which an eviction last stopped. Set from feature level 9.
         14 => evicted_within: Option<MillisUtc>,
+        /// Set from feature level 9.
+        15 => site_window: Option<SiteWindow>,
     }
 }
 

@@ -117,6 +117,7 @@ fn record_encoding_is_stable() {
         schedule: Some(SCHEDULE),
         deleted: None,
         evicted_within: None,
+        site_window: None,
     };
     assert_record(
         &history,
@@ -151,6 +152,26 @@ fn eviction_encoding_is_stable() {
         ..HistoryRecord::default()
     };
     assert_record(&history, "2002 7002");
+}
+
+#[test]
+fn site_window_encoding_is_stable() {
+    assert_record(&HistoryChange::EndSiteWindow, "6a00");
+    let imposed = ImposedWindow {
+        own: Some(Window::default()),
+        last_loss: Some(MillisUtc(2)),
+    };
+    for (window, bytes) in [
+        (SiteWindow::Imposed(imposed), "7a06 0a04 0a00 1002"),
+        (SiteWindow::Chosen, "7a02 1200"),
+        (SiteWindow::Own, "7a02 1a00"),
+    ] {
+        let history = HistoryRecord {
+            site_window: Some(window),
+            ..HistoryRecord::default()
+        };
+        assert_record(&history, bytes);
+    }
 }
 
 #[test]

@@ -111,5 +111,8 @@ pub(super) fn changes(
             for_space: false,
         }));
     }
+    if history::site_window_end(view, record)?.is_some_and(|end| end < now.expiry.timestamp()) {
+        changes.push(HistoryChange::EndSiteWindow);
+    }
     Ok(changes)
 }

@@ -167,7 +167,9 @@ impl History {
             if !may_delete
                 && matches!(
                     change,
-                    HistoryChange::Expire(_) | HistoryChange::DeleteSnapshot(_)
+                    HistoryChange::Expire(_)
+                        | HistoryChange::DeleteSnapshot(_)
+                        | HistoryChange::EndSiteWindow
                 )
             {
                 continue;

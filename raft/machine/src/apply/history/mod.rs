@@ -4,6 +4,7 @@ mod expire;
 pub(super) mod marks;
 pub(super) mod removed;
 mod restore;
+pub(super) mod site_window;
 mod snapshot;
 
 use raft_types::BucketId;
@@ -34,8 +35,9 @@ pub(super) fn change<T: ReadTables>(
         )?;
     }
     match change {
-        HistoryChange::SetWindow(window) => set_window(context, bucket, Some(window))?,
-        HistoryChange::ResetWindow => set_window(context, bucket, None)?,
+        HistoryChange::SetWindow(window) => site_window::choose(context, bucket, Some(window))?,
+        HistoryChange::ResetWindow => site_window::choose(context, bucket, None)?,
+        HistoryChange::EndSiteWindow => site_window::end(context, bucket)?,
         HistoryChange::FollowDefault => follow_default(context, bucket)?,
         HistoryChange::SetSchedule(schedule) => {
             bucket::open(context, bucket)?;

@@ -4,7 +4,7 @@ use raft_types::history::{HistoryKey, RemovalKey, RemovalRecord, RemovedVersion,
 use raft_types::records::{Content, VersionEntry};
 use raft_types::{BucketId, ObjectKey};
 
-use super::marks;
+use super::{marks, site_window};
 use crate::apply::class;
 use crate::apply::context::Context;
 use crate::apply::counters::{BucketDelta, add, signed};
@@ -20,13 +20,14 @@ pub(in crate::apply) fn keep_or_drop<T: ReadTables>(
 ) -> Result<(), Stop> {
     let bucket = place.bucket;
     let version = entry.version();
-    let is_needed = context
+    let keeper = context
         .get(&HistoryKey { bucket })?
-        .is_some_and(|history| history.window_millis > 0 || Some(version) < history.newest_snapshot);
-    if !is_needed || !place.keeps_history {
+        .filter(|history| history.window_millis > 0 || Some(version) < history.newest_snapshot);
+    let Some(history) = keeper.filter(|_| place.keeps_history) else {
         drop_content(context, bucket, place.key, &entry);
         return Ok(());
-    }
+    };
+    site_window::note_loss(context, bucket, history)?;
     count(context, bucket, &entry, 1);
     let row = RemovedVersion {
         entry,

@@ -2,7 +2,6 @@
 
 use raft_types::commands::{ChangeObject, ObjectChange};
 use raft_types::current::{DeleteResult, Deletions, DocumentKind, Outcome, Rejection};
-use raft_types::history::MAX_WINDOW;
 use raft_types::pair::removals::{MAX_REMOVALS, QueueEdit, Removal, Removals, UnsentRemovalKey};
 use raft_types::pair::{PairKey, PairRecord, SITE_USER};
 use raft_types::records::{ObjectRecord, VersionEntry, VersionName};
@@ -11,7 +10,7 @@ use raft_types::{BucketId, Gone, MillisUtc, ObjectKey, VersionId};
 
 use crate::apply::changes::Change;
 use crate::apply::context::Context;
-use crate::apply::history::{removed, set_window};
+use crate::apply::history::{removed, site_window};
 use crate::apply::numbered::required;
 use crate::apply::stop::Stop;
 use crate::apply::versions::{self, Place};
@@ -53,18 +52,15 @@ pub(in crate::apply) fn uncover<T: ReadTables>(
     Ok(())
 }
 
-/// Sets the window only once, so that this site's admin can shorten it.
+/// Leaves a window that the admin has set at the standby.
 pub(super) fn protect<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     pair: &PairRecord,
     bucket: BucketId,
     site: &mut SiteRecord,
 ) -> Result<(), Stop> {
-    if pair.state.receives() && !site.is_protected {
-        let mut window = history::record(&*context.tx, bucket)?.window();
-        window.millis = window.millis.max(pair.history_millis).min(MAX_WINDOW);
-        window.is_protected = true;
-        set_window(context, bucket, Some(window))?;
+    if pair.state.receives() && history::needs_site_window(&*context.tx, bucket, site)? {
+        site_window::impose(context, bucket, pair.history_millis)?;
         site.is_protected = true;
     }
     Ok(())
@@ -177,7 +173,7 @@ fn remove<T: ReadTables>(
     if tracked.origin != removal.origin && tracked.rank() > Rank::new(removal.origin, removal.expired) {
         return Err(Rejection::NoSuchVersion.into());
     }
-    if !site.is_protected {
+    if history::needs_site_window(&*context.tx, bucket, &site)? {
         cover(context, bucket)?;
     }
     if let VersionEntry::Object(object) = &entry

@@ -36,6 +36,11 @@ pub(super) fn compare(history: &History) {
     assert_eq!(BTreeMap::from_iter(mirrored), history.model.mirrored);
     for (&bucket, site) in &history.model.sites {
         assert_eq!(is_standby(&history.tables, bucket).unwrap(), site.is_standby);
+        if let Some(expected) = history.model.histories.get(&bucket) {
+            let found = crate::history::record(&history.tables, bucket).unwrap();
+            assert_eq!(found.window(), expected.settings.window());
+            assert_eq!(found.site_window, expected.settings.site_window);
+        }
         for (&version, expected) in &site.tracked {
             // A missing row would get this date as its origin time, and differ.
             let found = tracked(&history.tables, bucket, version, MillisUtc(0)).unwrap();

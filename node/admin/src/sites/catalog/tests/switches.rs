@@ -53,6 +53,11 @@ async fn a_promotion_warns_of_later_sequencers() {
     let (a, b) = Box::pin(sites("", "")).await;
     a.join(&b, PairState::HandedOver).await;
     let status = Box::pin(switching::promote(&b.service, &ADMIN, false)).await;
-    assert_eq!(status.unwrap().warnings, [raft_machine::feed::SEQUENCER_WARNING]);
+    let warnings = status.unwrap().warnings;
+    assert!(
+        warnings[0].contains("restores the bucket's own window"),
+        "{warnings:?}"
+    );
+    assert_eq!(warnings[1..], [raft_machine::feed::SEQUENCER_WARNING]);
     shut_down([a, b]).await;
 }

@@ -100,3 +100,21 @@ async fn a_comparison_counts_only_within_its_period() {
         job.stop().await;
     }
 }
+
+#[tokio::test]
+async fn the_history_job_ends_the_pairs_window_at_a_primary() {
+    let source = Box::pin(covered(PairState::Standby)).await;
+    for state in [PairState::Standby, PairState::Primary] {
+        enter(&source, state, 1).await;
+        let (_stop, stopped) = watch::channel(false);
+        let shared = source.world.jobs.shared.clone();
+        Box::pin(runner::run_once(
+            crate::jobs::history::History::default(),
+            shared,
+            stopped,
+        ))
+        .await;
+        let record = raft_machine::history::record(&source.world.metadata.local(), source.bucket).unwrap();
+        assert_eq!(record.is_protected, state == PairState::Standby);
+    }
+}

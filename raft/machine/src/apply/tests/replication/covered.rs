@@ -1,5 +1,7 @@
 //! Buckets that a site pair covers.
 
+mod windows;
+
 use raft_types::commands::Acl;
 use raft_types::history::{HistoryChange, Window};
 use raft_types::pair::removals::Removals;

@@ -62,6 +62,7 @@ pub(crate) enum FeatureAction {
     ChangeSecrets,
     ReceiveRemoval,
     ChangePair,
+    ChangeSiteWindow,
     Mirror,
 }
 
@@ -175,6 +176,7 @@ impl History {
             FeatureAction::SwitchRole => Some(replication::some_role_switch(dice)),
             FeatureAction::ReceiveVersion => self.some_replicated_write(session, dice),
             FeatureAction::ChangePair => self.some_pair_change(dice).map(|change| change.command()),
+            FeatureAction::ChangeSiteWindow => Some(replication::some_window_change(dice)),
             FeatureAction::Mirror => self.some_mirror(session, dice),
             FeatureAction::ReceiveRemoval => self.some_replicated_removal(dice),
             FeatureAction::ReceiveAttributes => self.some_replicated_attributes(dice),

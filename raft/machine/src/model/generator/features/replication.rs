@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 use raft_types::commands::{BucketTarget, ConfigureBucket, SetVersioning};
 use raft_types::current::{Command, Outcome};
+use raft_types::history::HistoryChange;
 use raft_types::pair::removals::{self, QueueEdit, QueueEdits, Removals};
 use raft_types::pair::{PairChange, PairRecord, PairState, SetPair};
 use raft_types::records::{BucketLock, VersionName, Versioning};
@@ -59,11 +60,21 @@ const SITE_ACTIONS: &[(u32, FeatureAction)] = &[
     (35, FeatureAction::ReceiveVersion),
     (10, FeatureAction::ReceiveAttributes),
     (25, FeatureAction::ChangePair),
+    (6, FeatureAction::ChangeSiteWindow),
 ];
 
 /// The history must begin with [`History::make_site_standby`].
 pub(crate) fn site_steps(number: usize) -> impl Strategy<Value = Vec<FeatureStep>> {
     weighted_steps(SITE_ACTIONS, number.into())
+}
+
+pub(super) fn some_window_change(dice: &mut Dice) -> Command {
+    let change = if dice.once_in(8) {
+        HistoryChange::ResetWindow
+    } else {
+        HistoryChange::EndSiteWindow
+    };
+    Command::history(BUCKET, change)
 }
 
 fn promotion() -> Command {
