@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 use super::channel::Channel;
 use super::control::{self, refused};
-use super::{catalog, channel, demotion, pairing, removals, status, switching};
+use super::{catalog, channel, demotion, local_settings, pairing, removals, status, switching};
 use crate::administrator::Administrator;
 use crate::service::{AdminService, fault};
 
@@ -170,6 +170,7 @@ async fn serve(service: &AdminService, caller: &Caller, request: SiteRequest) ->
     let request = match request {
         SiteRequest::Control(body) => ControlRequest::decode(body).map_err(refused)?,
         _ if !is_link => return Err(denied()),
+        SiteRequest::LocalSettings => return Ok(local_settings::read(service)?.encode()),
         SiteRequest::Catalog(body) => return catalog::serve(service, &pair, body).boxed().await,
         SiteRequest::Removals(body) => return removals::serve(service, &pair, body).boxed().await,
     };

@@ -5,6 +5,7 @@ mod channel;
 mod control;
 mod demotion;
 mod follow;
+mod local_settings;
 mod pairing;
 mod removals;
 mod status;

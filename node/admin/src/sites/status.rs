@@ -14,7 +14,7 @@ use raft_types::pair::{PairRecord, PairState};
 use raft_types::replication::Kind;
 use raft_types::{BucketId, MillisUtc};
 
-use super::{catalog, control, removals, windows};
+use super::{catalog, control, local_settings, removals, windows};
 use crate::service::{AdminService, fault};
 
 const MAX_LAG_MS: u64 = 15 * 60_000;
@@ -144,6 +144,7 @@ pub(super) fn describe(service: &AdminService, pair: &PairRecord) -> Result<Site
     if pair.state == PairState::Primary {
         let protected = windows::warnings(&service.metadata.local(), service.metadata.agreed_now());
         status.warnings.extend(protected.map_err(fault)?);
+        status.warnings.extend(local_settings::missing_targets(service)?);
     }
     for bucket in buckets(service, pair)? {
         let shown = bucket.shown;
@@ -195,6 +196,7 @@ async fn add_other(service: &AdminService, status: &mut SiteStatus) -> Result<()
     let (pair, channel) = control::connect(service).await?;
     let other = control::call(&channel, ControlRequest::Check).await?;
     status.other_role = Some(role_name(other.state).to_owned());
+    status.warnings.extend(local_settings::warnings(service).await);
     let problems = &mut status.problems;
     problems.extend(role_problem(&pair, &other));
     problems.extend(

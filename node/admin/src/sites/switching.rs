@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use super::channel::Channel;
 use super::control::{self, refused};
 use super::status::{self, Bucket, ONLY_THERE};
-use super::{catalog, removals};
+use super::{catalog, local_settings, removals};
 use crate::service::{AdminService, fault};
 use crate::{LONGEST_WAIT, LOOK_EVERY};
 
@@ -87,6 +87,7 @@ async fn switch(
         return waiting(service, why, true).await;
     }
     send_removals(service, channel).await?;
+    let local = local_settings::warnings(service).await;
 
     let end = service.metadata.agreed_now().plus_millis(limit_ms);
     let end = *pair.drain_until.get_or_insert(end);
@@ -103,7 +104,9 @@ async fn switch(
         let role = status::stored(service).await?.role;
         return Err(refused(format!("{error}. This site's role is {role}")));
     }
-    status::stored(service).await
+    let mut status = status::stored(service).await?;
+    status.warnings.extend(local);
+    Ok(status)
 }
 
 /// Returns once the standby has everything. `delay` is what it last waited for.

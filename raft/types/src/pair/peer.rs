@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::codec::choice;
+use crate::codec::{choice, record};
 
 /// The bucket in the URL of a sealed request. It need not exist.
 pub const SITE_BUCKET: &str = "holdfast-site";
@@ -19,6 +19,8 @@ choice! {
         2 => Catalog(Bytes),
         /// Removed versions.
         3 => Removals(Bytes),
+        /// Returns [`LocalSettings`]. 0.5.0 cannot decode it.
+        10 => LocalSettings,
     }
 }
 
@@ -29,5 +31,25 @@ choice! {
         1 => Done(Bytes),
         /// The cause and the remedy.
         2 => Refused(String),
+    }
+}
+
+record! {
+    /// The settings of a site that its applications may depend on, and that do not follow.
+    pub struct LocalSettings {
+        1 => settings: Vec<LocalSetting>,
+    }
+}
+
+record! {
+    /// One of [`LocalSettings`]. Sites of different releases compare all fields.
+    #[derive(PartialOrd, Ord)]
+    pub struct LocalSetting {
+        /// Usually its key in the configuration.
+        1 => key: String,
+        /// Empty if any value will do. Never a secret.
+        2 => value: String,
+        /// Empty for the whole site.
+        3 => bucket: String,
     }
 }

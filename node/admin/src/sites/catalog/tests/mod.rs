@@ -40,7 +40,7 @@ use raft_types::website::AssignHost;
 use raft_types::{BackendName, BucketId, ClusterId, MillisUtc, PrincipalName, VersionId};
 
 use super::super::channel::{open_request, seal_response};
-use super::super::{control, removals, switching};
+use super::super::{control, local_settings, removals, switching};
 use super::*;
 use crate::tests::admin_service;
 
@@ -281,6 +281,7 @@ impl SiteHandler for Node {
                         _ => Ok(Removals::default().encode()),
                     }
                 }
+                Ok(SiteRequest::LocalSettings) => Ok(local_settings::read(&self.service).unwrap().encode()),
                 Ok(SiteRequest::Control(_)) => {
                     let greeting = Greeting {
                         state: self.pair().state,

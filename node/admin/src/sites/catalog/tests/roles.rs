@@ -1,4 +1,6 @@
-//! A site that is not the primary leaves the primary alone.
+//! A site that is not the primary leaves the primary alone, and status tells what it lacks to become one.
+
+use raft_types::document::PutDocument;
 
 use super::*;
 use crate::sites::{demotion, status};
@@ -76,5 +78,35 @@ async fn a_refused_promotion_changes_nothing() {
     let refusal = Box::pin(switching::promote(&a.service, &ADMIN, false)).await;
     assert!(refusal.unwrap_err().to_string().contains("not handed over"));
     assert_eq!(a.pair(), before);
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
+async fn settings_that_only_the_primary_has_are_warnings() {
+    const LOCAL: &str = "buckets: [{name: photos, quota_bytes: 4096}]\n\
+        targets: [{name: hook, type: webhook, endpoint: 'https://hook.test', grants: [{bucket: photos}]}]";
+    let (a, b) = Box::pin(sites("", "")).await;
+    a.load(LOCAL).await;
+    let rule = PutDocument {
+        bucket: a.photos(),
+        kind: DocumentKind::Notification,
+        text: "<NotificationConfiguration><QueueConfiguration><Id>rule</Id><Queue>arn:aws:sqs:::hook</Queue>\
+               <Event>s3:ObjectCreated:*</Event></QueueConfiguration></NotificationConfiguration>"
+            .to_owned(),
+        seen: None,
+    };
+    a.done(Command::PutDocument(Box::new(rule))).await;
+    assert!(a.sync().await.is_empty());
+    for node in [&a, &b] {
+        let status = Box::pin(status::checked(&node.service)).await.unwrap();
+        for setting in ["quota_bytes 4096", "target hook"] {
+            assert!(status.warnings.concat().contains(setting), "{status:?}");
+            assert!(!status.problems.concat().contains(setting), "{status:?}");
+        }
+    }
+    assert_eq!(local_settings::missing_targets(&b.service).unwrap().len(), 1);
+    b.load(LOCAL).await;
+    assert!(local_settings::warnings(&a.service).await.is_empty());
+    assert!(local_settings::missing_targets(&b.service).unwrap().is_empty());
     shut_down([a, b]).await;
 }
