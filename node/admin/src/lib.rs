@@ -14,7 +14,7 @@
 //!
 //! The layers, from the bottom up; a module imports nothing from a higher layer:
 //!
-//! 1. `census` counts the blobs by placement, and `roles` authorizes calls.
+//! 1. `census` reads the counts of blobs, and `roles` authorizes calls.
 //! 2. `service` and `administrator` hold the node's state and the shared queries.
 //! 3. The handlers have one module per subject, such as `nodes` or `buckets`. They include the topic services of
 //!    [`api_admin::proto`], which `Administrator` implements.

@@ -22,7 +22,7 @@ use raft_types::{BackendId, BackendName, NodeId};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::census::CensusCache;
+use crate::census::CensusReader;
 
 /// Timeout for one query of the metadata disk.
 const LONGEST_QUERY: Duration = Duration::from_secs(30);
@@ -53,7 +53,7 @@ pub struct AdminService {
     pub identity: Identity,
     pub access: node_cluster::attachment::access::BackendAccess,
     pub config: node_cluster::settings::managed::LoadedConfig,
-    pub census: CensusCache,
+    pub census: CensusReader,
     pub last_catalog_sync: parking_lot::Mutex<Option<CatalogSync>>,
     pub agreement: Arc<Agreement>,
     pub keys: Arc<BucketKeys>,

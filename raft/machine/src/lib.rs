@@ -13,6 +13,8 @@
 
 pub mod apply;
 #[doc(hidden)]
+pub mod census;
+#[doc(hidden)]
 pub mod feed;
 #[doc(hidden)]
 pub mod history;

@@ -7,6 +7,7 @@
 //!   HEALTH           whether the metadata can be trusted, and the peers' progress (crate::store)
 //!   raftlog/         the log                  (crate::log)
 //!   state/CURRENT    names the generation     (crate::state)
+//!   state/CENSUS     the counts of blobs at the last clean stop
 //!   state/00000001/  the state
 //!   snapshots/       the published snapshot   (crate::snapshot)
 //!   incoming/        a partially received snapshot (crate::snapshot)

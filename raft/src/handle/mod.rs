@@ -20,7 +20,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use raft_machine::Effect;
+use raft_machine::census::Census;
+use raft_machine::{Effect, Fault};
 use raft_types::current::{Envelope, Proposal};
 use raft_types::{BootNonce, ClusterId, DiskId, MillisUtc, NodeId, NodeName, Record, SessionId, TokenId};
 use tokio::sync::{broadcast, watch};
@@ -381,6 +382,14 @@ impl MetadataHandle {
     #[must_use]
     pub fn watch_rows(&self) -> RowWatch {
         self.shared.state.watches.add()
+    }
+
+    /// This node's counts of blobs, and the view that they describe. No deletion may depend on them.
+    ///
+    /// Blocks. After a crash or a snapshot install it scans all blobs, and returns `None` if `goes_on` or a stop ends that.
+    #[doc(hidden)]
+    pub fn census(&self, goes_on: impl Fn() -> bool) -> Result<Option<(Arc<Census>, View)>, Fault> {
+        self.shared.state.census(goes_on)
     }
 
     /// Returns an unused boot: first the one from opening the directory, then new ones, each persisted before use.

@@ -277,6 +277,9 @@ fn close(log: &LogStore, state: &StateStore) -> Result<(), Error> {
         path: log.path().to_owned(),
         message: error.to_string(),
     })?;
+    if let Err(error) = state.save_census() {
+        tracing::warn!(%error, "cannot save the replica counts; the next start counts again");
+    }
     written
 }
 

@@ -11,6 +11,7 @@ use openraft::EntryPayload;
 use openraft::storage::ApplyResponder;
 use parking_lot::Mutex;
 use raft_machine::apply::{RecoveryStep, recover};
+use raft_machine::census::Census;
 use raft_machine::{Effect, EntryContext, Halt, HotRows, Transaction};
 use raft_time::Age as _;
 use raft_time::host::{self, Simulator};
@@ -312,7 +313,11 @@ fn perform(
     };
     let mut batch = WriteBatch::default();
     let mut written = Vec::with_capacity(transaction.len());
-    for (key, value) in transaction.into_writes() {
+    let writes: Vec<_> = transaction.into_writes().collect();
+    // A failure must not stop the node. It causes a scan, which reports it.
+    let difference = Census::difference(&Tables::live(&generation.db), &writes).ok();
+    generation.census.record(applied.index(), difference);
+    for (key, value) in writes {
         if let Some(bucket) = bucket_of(&key) {
             let mut journal = generation.bucket_journal.lock();
             journal.record(applied.index(), bucket, value.is_none());

@@ -11,6 +11,7 @@ use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{BottommostLevelCompaction, Cache, CompactOptions, DB, FlushOptions, WriteBatch};
 
 use super::bucket_journal::BucketJournal;
+use super::census::LiveCensus;
 use super::meta::{self, AppliedState};
 use super::options;
 use super::tables::Tables;
@@ -36,6 +37,7 @@ pub(crate) struct Generation {
     /// The first corruption that a read has found.
     pub(crate) damage: OnceLock<String>,
     pub(super) bucket_journal: Mutex<BucketJournal>,
+    pub(super) census: LiveCensus,
     /// Bytes in the WAL that is being written. Held while it is written or another one is begun.
     wal_bytes: Mutex<u64>,
     folder: GenerationFolder,
@@ -104,6 +106,7 @@ impl Generation {
             db,
             damage: OnceLock::new(),
             bucket_journal: Mutex::default(),
+            census: LiveCensus::default(),
             wal_bytes: Mutex::new(0),
             folder: GenerationFolder {
                 number,

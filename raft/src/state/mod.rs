@@ -18,9 +18,12 @@
 //!    state has lost entries that were purged from the log, it is restored from that snapshot.
 //! 3. A new generation is complete and synced (each file, then its directory) before `CURRENT` is replaced (file,
 //!    rename, directory). The old generation is deleted afterwards.
+//! 4. A clean stop replaces `state/CENSUS` (file, rename, directory). Losing that file costs only a scan.
 
 mod apply;
 mod bucket_journal;
+mod census;
+mod census_file;
 mod generation;
 mod meta;
 mod options;

@@ -1,19 +1,21 @@
 //! The live state: its current generation, applied index and views.
 
 use std::collections::HashMap;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use raft_machine::Effect;
+use raft_machine::census::Census;
+use raft_machine::{Effect, Fault};
 use rocksdb::Cache;
 use tokio::sync::{broadcast, watch};
 
 use super::generation::{self, FOLDER, Generation};
-use super::options;
 use super::view::View;
 use super::watch::Watches;
+use super::{census_file, options};
 use crate::directory::{DirectoryLock, files};
 use crate::error::{Damage, Error};
 use crate::telemetry::StateMetrics;
@@ -62,14 +64,17 @@ impl StateStore {
             return Err(damaged(Damage::GenerationMissing(number)));
         }
         let block_cache = options::block_cache();
-        let current = Generation::open(&folder, number, &block_cache)?;
+        let current = Arc::new(Generation::open(&folder, number, &block_cache)?);
         remove_others(&folder, number)?;
         let index = current.applied().map_err(damaged)?.index();
+        if let Some(saved) = census_file::read(&folder, &View::new(Arc::clone(&current), index)) {
+            current.census.restore(saved);
+        }
         let metrics = StateMetrics::register();
         metrics.applied_index.set(index as f64);
         Ok(Self {
             folder,
-            current: ArcSwap::from_pointee(current),
+            current: ArcSwap::new(current),
             block_cache,
             newest_view: Mutex::new(None),
             checkpoint_view: Mutex::new(None),
@@ -132,6 +137,28 @@ impl StateStore {
         }
     }
 
+    /// The current counts and their view. Blocks for a scan if there are none; `None` if `goes_on` or a stop ends it.
+    pub(crate) fn census(&self, goes_on: impl Fn() -> bool) -> Result<Option<(Arc<Census>, View)>, Fault> {
+        loop {
+            let applied = self.applied_index();
+            let generation = self.generation();
+            let snapshot = || View::new(Arc::clone(&generation), applied);
+            let counted = generation.census.read(snapshot, &goes_on)?;
+            if counted.is_some() || !goes_on() || self.generation().census.is_closed() {
+                return Ok(counted);
+            }
+        }
+    }
+
+    /// Saves the counts for the next start, unless that would take a scan.
+    pub(crate) fn save_census(&self) -> io::Result<()> {
+        self.generation().census.close();
+        match self.census(|| false).map_err(io::Error::other)? {
+            Some((census, view)) => census_file::write(&self.folder, &census, &view),
+            None => Ok(()),
+        }
+    }
+
     /// Requests a checksum of the current state.
     pub(crate) fn set_checkpoint_view(&self) {
         *self.checkpoint_view.lock() = Some(self.view());
@@ -174,6 +201,7 @@ impl StateStore {
         };
         self.metrics.applied_index.set(index as f64);
         self.watches.invalidate();
+        previous.census.close();
         previous.retire();
     }
 }
@@ -184,7 +212,7 @@ fn remove_others(folder: &Path, current: u64) -> Result<(), Error> {
     let keep = Generation::path(folder, current);
     for name in files::names(folder).map_err(Error::io("read", folder))? {
         let path = folder.join(&name);
-        if path == keep || name == generation::POINTER {
+        if path == keep || name == generation::POINTER || name == census_file::FILE {
             continue;
         }
         tracing::info!(path = %path.display(), "removing leftovers from a crash");

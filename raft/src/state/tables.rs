@@ -20,6 +20,8 @@ pub struct NotInMemory;
 pub(crate) enum Tier<'a> {
     /// Anywhere; may do IO. Corruption is noted in the cell.
     Disk(Option<&'a OnceLock<String>>),
+    /// Like `Disk`, but adds nothing to the block cache.
+    Scan(&'a OnceLock<String>),
     /// Memtables and block cache only. A read that would do IO fails and notes that it did.
     Memory(&'a AtomicBool),
 }
@@ -100,8 +102,10 @@ impl<'a> Tables<'a> {
         if let Some(snapshot) = self.snapshot {
             options.set_snapshot(snapshot);
         }
-        if matches!(self.tier, Tier::Memory(_)) {
-            options.set_read_tier(ReadTier::BlockCache);
+        match self.tier {
+            Tier::Disk(_) => {}
+            Tier::Scan(_) => options.fill_cache(false),
+            Tier::Memory(_) => options.set_read_tier(ReadTier::BlockCache),
         }
         options
     }
@@ -159,7 +163,7 @@ impl Tier<'_> {
             return StorageFault::new(operation, NotInMemory);
         }
         if error.kind() == ErrorKind::Corruption
-            && let Tier::Disk(Some(damage)) = self
+            && let Tier::Disk(Some(damage)) | Tier::Scan(damage) = self
         {
             damage.get_or_init(|| error.to_string());
         }

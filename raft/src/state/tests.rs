@@ -6,6 +6,7 @@ use cluster_tests_kit::data::scratch_folder;
 use openraft::storage::RaftStateMachine;
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
+use raft_machine::census::Census;
 use raft_machine::model::{RandomHistory, histories};
 use raft_machine::{Cursor, MemoryTables, ReadTables, queries};
 use raft_types::commands::RaiseFeatureLevel;
@@ -48,6 +49,11 @@ fn log_of(random: &RandomHistory) -> Vec<crate::consensus::Entry> {
     log
 }
 
+fn check_census(state: &StateStore) {
+    let (census, _) = state.census(|| true).unwrap().unwrap();
+    assert_eq!(*census, Census::scan(&state.view(), || true).unwrap().unwrap());
+}
+
 /// So many buckets that their rows take many blocks of a file.
 fn many_buckets() -> Vec<crate::consensus::Entry> {
     let create = |seq| history::numbered(1, seq, seq, history::create_bucket(&format!("bucket-{seq}")));
@@ -71,6 +77,9 @@ proptest! {
             let mut log = log_of(&history).into_iter();
             for call in calls {
                 apply(&mut machine, log.by_ref().take(call)).await;
+                if call < 10 {
+                    check_census(&store.state);
+                }
             }
             apply(&mut machine, log).await;
         });
@@ -95,6 +104,7 @@ proptest! {
 
             let mut into = machine(&rest);
             let snapshot = snapshot.into_snapshot().unwrap();
+            check_census(&rest.state);
             let watch = rest.state.watches.add();
             watch.take(&Bytes::new());
             into.install_snapshot(&snapshot.meta, snapshot.snapshot).await.unwrap();
@@ -106,6 +116,7 @@ proptest! {
             );
             Ok::<_, TestCaseError>(())
         })?;
+        check_census(&rest.state);
         prop_assert_eq!(rows(&rest.state.view()), rows(&whole.state.view()));
     }
 }
@@ -474,4 +485,18 @@ async fn the_block_cache_size_survives_a_snapshot_install() {
         .await
         .unwrap();
     assert_eq!(capacity(), Some(1 << 30));
+}
+
+#[tokio::test]
+async fn a_scan_does_not_fill_the_cache() {
+    let folder = scratch_folder();
+    let store = filled(folder.path(), 2..2).await;
+    store.state.apply_offline(many_buckets()).unwrap();
+    store.state.generation().compact().unwrap();
+    let view = store.state.view();
+    for (reader, fills) in [(&view.for_scan(), false), (&view, true)] {
+        digest(reader);
+        let cached = view.try_in_memory(|view| queries::state_digest(view).is_ok());
+        assert_eq!(cached.is_some(), fills);
+    }
 }

@@ -72,6 +72,8 @@ pub struct View {
 enum ReadScope {
     /// Anywhere.
     Disk,
+    /// Anywhere, without filling the block cache.
+    Scan,
     /// In memory; what is not there fails, and is noted here.
     Memory(Arc<AtomicBool>),
 }
@@ -89,6 +91,17 @@ impl View {
             }),
             applied,
             reach: ReadScope::Disk,
+        }
+    }
+
+    /// The same view for work that reads many rows once. Its reads do not evict the blocks that requests need.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_scan(&self) -> Self {
+        Self {
+            shared: Arc::clone(&self.shared),
+            applied: self.applied,
+            reach: ReadScope::Scan,
         }
     }
 
@@ -209,10 +222,17 @@ impl View {
     /// # Errors
     /// The state cannot be read.
     pub fn digest(&self) -> Result<(u64, StateDigest), Fault> {
+        Ok((
+            self.last_applied()?.index,
+            queries::state_digest(&self.for_scan())?,
+        ))
+    }
+
+    /// Exactly the last entry in this view.
+    pub(super) fn last_applied(&self) -> Result<StoredLogId, StorageFault> {
         let row = self.tables().get(APPLIED_KEY.as_bytes())?;
         let applied = row.map_or(Ok(StoredLogId::default()), StoredLogId::decode);
-        let applied = applied.map_err(|error| StorageFault::new("applied", error))?;
-        Ok((applied.index, queries::state_digest(self)?))
+        applied.map_err(|error| StorageFault::new("applied", error))
     }
 
     /// A checksum of all rows; `None` if `goes_on` ends the scan.
@@ -227,6 +247,7 @@ impl View {
             snapshot: Some(pinned.borrow_dependent()),
             tier: match &self.reach {
                 ReadScope::Disk => Tier::Disk(Some(&pinned.borrow_owner().damage)),
+                ReadScope::Scan => Tier::Scan(&pinned.borrow_owner().damage),
                 ReadScope::Memory(missed) => Tier::Memory(missed),
             },
         }

@@ -8,7 +8,6 @@ use node_storage::replicas::StoragePolicy;
 use raft_machine::{Fault, ReadTables, history, queries};
 use raft_types::records::{BackendState, StorageClass};
 
-use crate::census::Caller;
 use crate::service::{AdminService, fault};
 
 impl AdminService {
@@ -18,11 +17,7 @@ impl AdminService {
         if policy.classes.defined.is_empty() {
             return Ok(list);
         }
-        let census = self
-            .census
-            .get(&self.metadata, Caller::Operator)
-            .await
-            .map_err(fault)?;
+        let census = self.census.get(&self.metadata).await.map_err(fault)?;
         let rows = queries::backends(&self.metadata.local()).map_err(fault)?;
         for (class, mut summary) in summaries(&policy) {
             // The settings keep a removed backend until the operator deletes it there.
@@ -31,9 +26,7 @@ impl AdminService {
                 latest.is_none_or(|(_, row)| row.state != BackendState::Removed)
             });
             summary.name = class.to_string();
-            summary.usage = census
-                .as_ref()
-                .map(|census| census.usage.get(&class).copied().unwrap_or_default());
+            summary.usage = census.as_ref().map(|census| census.usage(class));
             list.classes.push(summary);
         }
         Ok(list)

@@ -17,7 +17,7 @@ use raft_types::{BackendName, NodeName};
 use tonic::{Request, Response, Status};
 
 use super::failed;
-use crate::census::Caller;
+use crate::census::blobs_depending_on;
 use crate::service::fault;
 use crate::settings::refused;
 use crate::{AdminService, Administrator};
@@ -94,20 +94,12 @@ impl AdminService {
         let Some((id, _)) = self.backend_row(name)? else {
             return Ok(());
         };
-        let census = self
-            .census
-            .get(&self.metadata, Caller::Operator)
-            .await
-            .map_err(fault)?;
-        match census.map(|census| census.depending_on(id)) {
-            Some(0) => Ok(()),
-            Some(blobs) => Err(failed(format!(
+        match blobs_depending_on(&self.metadata, id).await.map_err(fault)? {
+            0 => Ok(()),
+            blobs => Err(failed(format!(
                 "{name} has the only replica of {blobs} blobs; mount it again, or name another path for the new disk. If it \
              is lost, see `holdfast admin backends lost --without {name}`"
             ))),
-            None => Err(failed(
-                "the replicas are still being counted; try again in a minute",
-            )),
         }
     }
 

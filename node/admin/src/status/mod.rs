@@ -80,7 +80,7 @@ impl AdminService {
         let (overview, legacy_objects, census) = tokio::join!(
             self.settled_overview(),
             Box::pin(self.legacy_object_problems(caller)),
-            self.census.get(&self.metadata, caller)
+            self.census.get(&self.metadata)
         );
         let changed_since_kit = self.changed_since_kit().await;
         let leadership = self.metadata.leadership();
@@ -137,7 +137,7 @@ impl AdminService {
         status.backup_age_ms = last_backup.map(|written| facts.now_ms.saturating_sub(written));
 
         let census = census.map_err(fault);
-        let census = census.as_ref().map(Option::as_deref).map_err(Error::clone);
+        let census = census.as_ref().map(Option::as_ref).map_err(Error::clone);
         let mut findings = if has_tables {
             Findings::of(self, &view, &facts, census, changed_since_kit)
         } else {

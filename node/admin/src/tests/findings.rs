@@ -89,15 +89,11 @@ pub(super) async fn finds(
     code: Code,
     change: impl FnOnce(&mut Facts<'_>),
 ) -> bool {
-    let census = service
-        .census
-        .get(&world.metadata, Caller::Operator)
-        .await
-        .unwrap();
+    let census = service.census.get(&world.metadata).await.unwrap();
     let mut facts = facts_of(world, service).await;
     change(&mut facts);
     let view = world.metadata.local();
-    let list = Findings::of(service, &view, &facts, Ok(census.as_deref()), Ok(None)).list;
+    let list = Findings::of(service, &view, &facts, Ok(census.as_ref()), Ok(None)).list;
     list.iter().any(|found| found.code == code)
 }
 
@@ -238,17 +234,13 @@ async fn a_disk_behind_a_failed_link_is_neither_counted_nor_lost() {
     world.change_policy(|policy| policy.backends[0].node = Some(owner.name.clone()));
     world.put("k", &bytes(1, 100)).await.unwrap();
     let service = admin_service(&world);
-    let census = service
-        .census
-        .get(&world.metadata, Caller::Operator)
-        .await
-        .unwrap();
+    let census = service.census.get(&world.metadata).await.unwrap();
     for (cut_off, survivable) in [(vec![id], 0), (Vec::new(), 1)] {
         let mut facts = facts_of(&world, &service).await;
         facts.nodes.push((id, owner.clone()));
         facts.cut_off = cut_off;
         let view = world.metadata.local();
-        let health = Findings::of(&service, &view, &facts, Ok(census.as_deref()), Ok(None)).health;
+        let health = Findings::of(&service, &view, &facts, Ok(census.as_ref()), Ok(None)).health;
         assert_eq!(health.survivable_backend_failures, Some(survivable));
         assert_eq!(health.under_replicated_blobs, 0);
     }

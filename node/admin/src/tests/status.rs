@@ -15,7 +15,6 @@ use raft_types::{
 };
 
 use super::{admin_service, file};
-use crate::census::Caller;
 use crate::service::ReceivedReport;
 use crate::status::health::Findings;
 use crate::status::{Facts, assessment};
@@ -330,11 +329,7 @@ async fn an_abstaining_voter_does_not_count_towards_survivable_failures() {
     };
     let world = Box::pin(World::with(options)).await;
     let service = admin_service(&world);
-    let census = service
-        .census
-        .get(&service.metadata, Caller::Operator)
-        .await
-        .unwrap();
+    let census = service.census.get(&service.metadata).await.unwrap();
     let mut overview = service.settled_overview().await.unwrap();
     overview.members.extend([8, 9].map(member));
     let mut settings =
@@ -359,7 +354,7 @@ async fn an_abstaining_voter_does_not_count_towards_survivable_failures() {
             incidents: 0,
             now_ms: NOW,
         };
-        let findings = Findings::of(&service, &view, &facts, Ok(census.as_deref()), Ok(None));
+        let findings = Findings::of(&service, &view, &facts, Ok(census.as_ref()), Ok(None));
         assert_eq!(findings.health.survivable_node_failures, Some(survivable));
         assert_eq!(findings.health.survivable_zone_failures, Some(survivable));
     }

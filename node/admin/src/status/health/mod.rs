@@ -24,7 +24,7 @@ use raft_types::named_key::NamedKeyState;
 use raft_types::records::{BackendState, StorageClass};
 
 use super::{Facts, failed_check};
-use crate::census::{self, Census, Layout, Placement};
+use crate::census::{Census, Layout, Placement};
 use crate::holders::Holders;
 use crate::service::{AdminService, fault, is_recent};
 use crate::space_use::SpaceUse;
@@ -156,7 +156,7 @@ impl<'a> Findings<'a> {
         let goals = goals(&self.service.backends, self.view, &policy)?;
 
         let mut spreads = Vec::new();
-        for (placement, blobs) in &census.placements {
+        for (placement, blobs) in census.placements() {
             let spread = holders.spread(&placement.layout);
             let offsite = goals.policies.default.offsite().map(|offsite| offsite.backend);
             let has_extra =
@@ -169,11 +169,6 @@ impl<'a> Findings<'a> {
             }
             spreads.push(trusted.spread(&placement.layout));
         }
-        spreads.extend(
-            census::awaiting_repair(self.view)?
-                .keys()
-                .map(|placement| trusted.spread(&placement.layout)),
-        );
         for (id, _) in backends {
             // An imported object has only its original until it is copied.
             if queries::external_on(self.view, *id)? > 0 {
@@ -221,7 +216,10 @@ impl<'a> Findings<'a> {
         self.zones(&spreads);
         self.required_spread(&holders);
         self.offsite(census, &goals);
-        self.report_replicas(census.placements.values().sum(), goals.has_classes());
+        self.report_replicas(
+            census.placements().map(|(_, blobs)| blobs).sum(),
+            goals.has_classes(),
+        );
         Ok(())
     }
 

@@ -118,7 +118,7 @@ impl Findings<'_> {
     pub(super) fn offsite(&mut self, census: &Census, goals: &Goals) {
         let policy = &goals.policies.default;
         let Some(offsite) = policy.offsite() else { return };
-        let lacking = census.placements.iter().filter(|(placement, _)| {
+        let lacking = census.placements().filter(|(placement, _)| {
             let goal = goals.of_classes(placement.bucket, placement.classes, 0);
             goal.policy.offsite().is_some() && !placement.layout.has_replica_on(offsite.backend)
         });

@@ -73,6 +73,7 @@ fn check_stored_data(world: &mut World) {
 pub(super) fn check_invariants(world: &World) {
     let view = world.node().view();
     assert_eq!(violations(&view).unwrap(), []);
+    world.node().check_census();
     let incidents = Rows::read(&view).unwrap().incidents;
     assert!(incidents.is_empty(), "{incidents:?}");
 }

@@ -16,6 +16,7 @@ use node_server::lifecycle::Lifecycle;
 use node_storage::jobs::Schedule;
 use node_storage::objects::Gateway;
 use raft::{Clock, FakeClock, View};
+use raft_machine::census::Census;
 use raft_types::current::{Command, Outcome};
 use tokio::task::JoinHandle;
 
@@ -246,6 +247,16 @@ impl Node {
         slots
             .filter_map(|(index, slot)| Some((index, slot.member()?.running.metadata.local())))
             .collect()
+    }
+
+    /// The counts that each member keeps must equal a scan.
+    pub(super) fn check_census(&self) {
+        for member in self.members() {
+            if let Some((kept, view)) = member.running.metadata.handle().census(|| true).unwrap() {
+                let scanned = Census::scan(&view, || true).unwrap().unwrap();
+                assert_eq!(*kept, scanned, "the census differs from a scan");
+            }
+        }
     }
 
     /// Adds the progress of each member to the digest of the run.

@@ -225,6 +225,9 @@ pub(super) fn after_action(world: &mut World) {
     access::check_revoked(world);
     promises::check_budgets(world);
     digests::compare(world);
+    if let Some(node) = &world.node {
+        node.check_census();
+    }
     if world.timed.faults.is_empty() {
         // A restart or a new leader resets the counts.
         world.record_jobs();

@@ -8,18 +8,18 @@ use raft_types::records::{BlobRecord, Coding, ReplicaState};
 
 /// Leaves out the shard indexes, so that blobs on the same backends have equal layouts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Layout {
-    whole: Vec<BackendId>,
+pub struct Layout {
+    pub whole: Vec<BackendId>,
     /// The codings that have enough shards to recover the blob.
-    codings: Vec<CodedShards>,
+    pub codings: Vec<CodedShards>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct CodedShards {
+pub struct CodedShards {
     /// The fewest shards that [`BlobRecord::is_recoverable`] accepts.
-    needed: usize,
+    pub needed: usize,
     /// The backends of each distinct shard.
-    shards: Vec<Vec<BackendId>>,
+    pub shards: Vec<Vec<BackendId>>,
 }
 
 impl CodedShards {
@@ -42,7 +42,7 @@ impl CodedShards {
 }
 
 impl Layout {
-    pub(crate) fn of(record: &BlobRecord) -> Self {
+    pub fn of(record: &BlobRecord) -> Self {
         let mut layout = Self::default();
         let mut shards = BTreeMap::<Coding, BTreeMap<u8, Vec<BackendId>>>::new();
         let replicas = record.replicas.iter();
@@ -65,11 +65,11 @@ impl Layout {
         layout
     }
 
-    pub(crate) fn has_replica_on(&self, backend: BackendId) -> bool {
+    pub fn has_replica_on(&self, backend: BackendId) -> bool {
         self.whole.contains(&backend)
     }
 
-    pub(crate) fn replicated(whole: Vec<BackendId>) -> Self {
+    pub fn replicated(whole: Vec<BackendId>) -> Self {
         Self {
             whole,
             codings: Vec::new(),
@@ -78,7 +78,7 @@ impl Layout {
 
     /// How many units, such as nodes, must fail to make the blob unreadable. A backend without a unit never fails, so
     /// the result can be `usize::MAX`. A shard that is stored twice counts once, which can only lower the result.
-    pub(crate) fn fatal_failures<U: Ord>(
+    pub fn fatal_failures<U: Ord>(
         &self,
         is_up: impl Fn(BackendId) -> bool,
         unit_of: impl Fn(BackendId) -> Option<U>,
@@ -100,7 +100,7 @@ impl Layout {
 }
 
 /// How many units must fail to leave fewer than `needed` shards. `units` has the unit of each shard.
-pub(crate) fn failures_below<U: Ord>(needed: usize, units: Vec<Option<U>>) -> usize {
+pub fn failures_below<U: Ord>(needed: usize, units: Vec<Option<U>>) -> usize {
     let total = units.len();
     let mut by_unit = BTreeMap::<U, usize>::new();
     for unit in units.into_iter().flatten() {
