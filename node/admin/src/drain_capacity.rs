@@ -43,7 +43,7 @@ pub(crate) fn shortfall(
     }
     let mut after = None;
     for _ in 0..PAGES {
-        let page = queries::blobs_after(view, after, PAGE)?;
+        let page = queries::blobs_after(&view.for_scan(), after, PAGE)?;
         if page.is_empty() {
             return Ok(demand.shortfall(candidates, 1.0));
         }

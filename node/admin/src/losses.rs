@@ -36,7 +36,7 @@ impl AdminService {
                     .filter(|id| !holders.is_reachable(*id)),
             );
         }
-        self.query(move |tables| page(tables, &request, &unreachable))
+        self.query(move |tables| page(&tables.for_scan(), &request, &unreachable))
             .await
     }
 }

@@ -46,7 +46,9 @@ impl AdminService {
     pub(crate) async fn sample(&self, attached: &AttachedBackend) -> Result<Sample, Error> {
         let cluster = self.identity.cluster;
         let backend = attached.id;
-        let copies = self.query(move |tables| draw(tables, cluster, backend)).await?;
+        let copies = self
+            .query(move |tables| draw(&tables.for_scan(), cluster, backend))
+            .await?;
         timeout(LONGEST_LOOK, look_for(attached, &copies))
             .await
             .map_err(|_| {

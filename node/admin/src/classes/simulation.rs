@@ -93,7 +93,7 @@ impl<'a> Simulation<'a> {
     pub(crate) fn run_on_sample(mut self, limit: usize) -> Result<MovePreview, Fault> {
         let mut after = None;
         loop {
-            let page = queries::blobs_after(self.view, after, PAGE)?;
+            let page = queries::blobs_after(&self.view.for_scan(), after, PAGE)?;
             if page.is_empty() {
                 return self.finish(1.0);
             }

@@ -57,8 +57,9 @@ impl NamedKeys for Administrator {
         };
         let agreed = service.metadata.agreed_time();
         // The scan can outlast the time limit of a query.
-        let scan =
-            raft_time::spawn_blocking(move || report::full(&view, &name, &record, agreed).map_err(fault));
+        let scan = raft_time::spawn_blocking(move || {
+            report::full(&view.for_scan(), &name, &record, agreed).map_err(fault)
+        });
         let mut report = scan.await.map_err(|error| Error::Internal(error.to_string()))??;
         report.recovery.extend(backups);
         Ok(Response::new(report))

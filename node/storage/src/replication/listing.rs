@@ -188,7 +188,7 @@ impl<'a> Walk<'a> {
     async fn read_here(&mut self) -> Result<(), Error> {
         if self.here.needs_page() {
             let link = self.link.clone();
-            let view = self.view.clone();
+            let view = self.view.for_scan();
             let after = self.here.after.clone();
             let read = move || link.local_page(&view, after.as_ref());
             let (page, next) = raft_time::spawn_blocking(read).await??;

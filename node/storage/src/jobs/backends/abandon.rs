@@ -32,8 +32,6 @@ impl Shared {
             if !goes_on {
                 break;
             }
-            // A long stretch of blobs that lie elsewhere awaits nothing.
-            tokio::task::yield_now().await;
         }
         Ok(())
     }
@@ -45,7 +43,7 @@ impl Shared {
         after: Option<BlobId>,
         pass: &Pass,
     ) -> Result<Option<BlobId>, JobError> {
-        let mut page = queries::blobs_after(&self.metadata.local(), after, ABANDONED_BLOBS)?;
+        let mut page = self.blobs_after(after, ABANDONED_BLOBS).await?;
         let last = page.last().map(|(blob, _)| *blob);
         page.retain(|(_, record)| record.replicas.iter().any(|replica| replica.backend == backend));
         if !page.is_empty() {

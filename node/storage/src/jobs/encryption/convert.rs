@@ -187,7 +187,7 @@ impl Run<'_> {
                 start,
                 limit: PAGE,
             };
-            let view = self.shared.metadata.local();
+            let view = self.shared.metadata.local().for_scan();
             let page = raft_time::spawn_blocking(move || queries::list_versions(&view, &query)).await??;
             next = page.next;
             let objects = page.entries.into_iter().filter_map(|entry| match entry {
@@ -226,7 +226,7 @@ impl Run<'_> {
         let mut after: Option<RemovedVersionKey> = None;
         let mut saved = raft_time::monotonic();
         loop {
-            let view = self.shared.metadata.local();
+            let view = self.shared.metadata.local().for_scan();
             let range = RemovedVersionKey::with_prefix(bucket, b"");
             let read = move || history::removed_versions(&view, &range, after.as_ref(), PAGE);
             let page = raft_time::spawn_blocking(read).await??;
@@ -297,7 +297,7 @@ impl Run<'_> {
         let encrypts = self.encrypts;
         let mut total = 0;
         for (bucket, record) in raft_time::spawn_blocking(move || history::deleted_buckets(&view)).await?? {
-            let view = self.shared.metadata.local();
+            let view = self.shared.metadata.local().for_scan();
             let versions =
                 raft_time::spawn_blocking(move || count_unconverted(&view, bucket, encrypts)).await??;
             if versions > 0 {

@@ -14,7 +14,7 @@ use raft_machine::{Fault, ReadTables};
 use raft_types::commands::{RecordSweep, SweepMark};
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::SweepPass;
-use raft_types::{AttemptAddress, BackendId, EpochId, Incarnation};
+use raft_types::{AttemptAddress, BackendId, EpochId, Incarnation, PhysicalKey};
 use tokio::sync::watch;
 
 use super::sweep_range::SweepRange;
@@ -339,32 +339,18 @@ impl Shared {
         task: &SweepTask,
     ) -> Result<Swept, JobError> {
         // Taken after the listing: a key of a sealed epoch that no row refers to now never will be.
-        let view = self.metadata.local();
-        let mut targets: Vec<Target> = Vec::new();
-        for entry in entries {
-            let Some(physical) = range.attempt(&entry.key) else {
-                continue;
-            };
-            // An upload may be under way, even in the last sweep of a drain: that may have been cancelled.
-            if task.reach == SweepReach::EndedEpochs && !has_ended(&view, physical.epoch)? {
-                continue;
-            }
-            let address = AttemptAddress {
-                backend: attached.id,
-                incarnation: physical.incarnation.counter,
-                epoch: physical.epoch,
-                attempt: physical.attempt,
-            };
-            // What is not finished now never will be, also where a row refers to the key: then it is a second
-            // name of what was stored, or another try of it.
-            let is_unfinished = matches!(entry.kind, EntryKind::Incomplete(_));
-            if is_unfinished
-                || queries::attempt_state(&view, physical.blob, &address)? == AttemptState::Unknown
-            {
-                targets.push(entry.target()?);
-            }
+        let view = self.metadata.local().for_scan();
+        let attempts: Vec<_> = entries
+            .iter()
+            .filter_map(|entry| Some((range.attempt(&entry.key)?, entry.clone())))
+            .collect();
+        if attempts.is_empty() {
+            return Ok(Swept::Clean);
         }
-        drop(view);
+        let backend = attached.id;
+        let reach = task.reach;
+        let targets =
+            raft_time::spawn_blocking(move || unreferenced(&view, backend, reach, attempts)).await??;
         if targets.is_empty() {
             return Ok(Swept::Clean);
         }
@@ -386,6 +372,36 @@ impl Shared {
             .next_back()
             .map_or(Swept::Wholly, Swept::Partly))
     }
+}
+
+/// The listed attempts that may be deleted. Takes one lookup for each.
+fn unreferenced(
+    tables: &impl ReadTables,
+    backend: BackendId,
+    reach: SweepReach,
+    attempts: Vec<(PhysicalKey, Entry)>,
+) -> Result<Vec<Target>, JobError> {
+    let mut targets = Vec::new();
+    for (physical, entry) in attempts {
+        // An upload may be under way, even in the last sweep of a drain: that may have been cancelled.
+        if reach == SweepReach::EndedEpochs && !has_ended(tables, physical.epoch)? {
+            continue;
+        }
+        let address = AttemptAddress {
+            backend,
+            incarnation: physical.incarnation.counter,
+            epoch: physical.epoch,
+            attempt: physical.attempt,
+        };
+        // What is not finished now never will be, also where a row refers to the key: then it is a second
+        // name of what was stored, or another try of it.
+        let is_unfinished = matches!(entry.kind, EntryKind::Incomplete(_));
+        if is_unfinished || queries::attempt_state(tables, physical.blob, &address)? == AttemptState::Unknown
+        {
+            targets.push(entry.target()?);
+        }
+    }
+    Ok(targets)
 }
 
 /// Whether an epoch of the present life is sealed or forgotten. One that this node has not heard of yet is neither.

@@ -120,7 +120,7 @@ impl Job for Lifecycle {
                 if *stopped.borrow() || !shared.may_run(JobId::Lifecycle) {
                     return Ok(());
                 }
-                let view = shared.metadata.local();
+                let view = shared.metadata.local().for_scan();
                 let pass = &*pass.get_or_insert_with(|| shared.begin_pass(JobId::Lifecycle, None));
                 let (expired, mut scan) =
                     raft_time::spawn_blocking(move || (scan.next_page(&view), scan)).await?;

@@ -61,7 +61,7 @@ impl Scan {
         let limit = context.settings().batch_size.max(1);
         let read = raft_time::spawn_blocking(move || {
             let began = raft_time::monotonic();
-            let view = context.shared.metadata.local();
+            let view = context.shared.metadata.local().for_scan();
             let policies = context.policies(&view)?;
             let page = plan_batch(&view, &policies, lane, after, limit)?;
             let shared = &context.shared;

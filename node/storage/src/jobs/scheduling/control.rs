@@ -186,7 +186,7 @@ impl Shared {
         after: Option<BlobId>,
         limit: usize,
     ) -> Result<Vec<(BlobId, BlobRecord)>, JobError> {
-        let view = self.metadata.local();
+        let view = self.metadata.local().for_scan();
         Ok(raft_time::spawn_blocking(move || queries::blobs_after(&view, after, limit.max(1))).await??)
     }
 

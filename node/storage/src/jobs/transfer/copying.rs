@@ -26,8 +26,9 @@ impl Run {
         let view = self.shared.metadata.local();
         let bucket = self.key.bucket;
         let after = step.progress.after.clone();
-        let page =
-            raft_time::spawn_blocking(move || queries::origins_after(&view, bucket, &after, TRANSFER_KEYS));
+        let page = raft_time::spawn_blocking(move || {
+            queries::origins_after(&view.for_scan(), bucket, &after, TRANSFER_KEYS)
+        });
         let page = page.await.map_err(|_| api_s3::port::Error::Internal)??;
         step.next = page
             .last()
@@ -165,7 +166,7 @@ impl Run {
             start,
             limit: TRANSFER_KEYS,
         };
-        let view = self.shared.metadata.local();
+        let view = self.shared.metadata.local().for_scan();
         let page = raft_time::spawn_blocking(move || queries::list_objects(&view, &query));
         let page = page.await.map_err(|_| api_s3::port::Error::Internal)??;
         let mut keys = Vec::new();

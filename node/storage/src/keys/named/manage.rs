@@ -205,7 +205,7 @@ impl BucketKeys {
 
 async fn check_unlocked(view: View, name: &KeyName, agreed: AgreedTime) -> Result<(), NamedKeyError> {
     let key = name.clone();
-    let scan = raft_time::spawn_blocking(move || locked_versions(&view, &key, agreed));
+    let scan = raft_time::spawn_blocking(move || locked_versions(&view.for_scan(), &key, agreed));
     match scan.await.map_err(|_| KeysError::Ended)?? {
         0 => Ok(()),
         locked => Err(NamedKeyError::Locked(name.clone(), locked)),
