@@ -48,6 +48,18 @@ impl RowWatch {
         keys
     }
 
+    /// The used share of the memory limit, from 0 to 1.
+    #[doc(hidden)]
+    pub fn fullness(&self) -> f64 {
+        self.0.lock().memory as f64 / memory_limit() as f64
+    }
+
+    /// Whether [`take`](Self::take) would return keys for this prefix.
+    #[doc(hidden)]
+    pub fn is_complete(&self, prefix: &Bytes) -> bool {
+        self.0.lock().written.contains_key(prefix)
+    }
+
     /// Treats a row as written.
     pub fn mark(&self, key: &Bytes) {
         self.0.lock().record(key);
@@ -59,6 +71,10 @@ impl RowWatch {
     }
 }
 
+fn memory_limit() -> usize {
+    crate::memory::scaled(2 << 20, MEMORY_LIMIT)
+}
+
 impl Prefixes {
     fn record(&mut self, key: &Bytes) {
         if let Some((prefix, written)) = self.written.range_mut::<Bytes, _>(..=key).next_back()
@@ -68,7 +84,7 @@ impl Prefixes {
             written.memory += key.len() + KEY_OVERHEAD;
             self.memory += key.len() + KEY_OVERHEAD;
         }
-        if self.memory > crate::memory::scaled(2 << 20, MEMORY_LIMIT) {
+        if self.memory > memory_limit() {
             let largest = self.written.iter().max_by_key(|(_, written)| written.memory);
             if let Some(prefix) = largest.map(|(prefix, _)| prefix.clone()) {
                 self.remove(&prefix);

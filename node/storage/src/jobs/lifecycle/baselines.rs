@@ -13,9 +13,14 @@ use raft_types::{BucketId, ObjectKey};
 use super::scan::{Expired, ExpiryScan, RuleSources};
 use crate::metadata::Metadata;
 
+/// A run starts early once newly written keys take this share of the watch.
+const EARLY_RUN_AT: f64 = 0.25;
+
 /// What the last run has established. It must be dropped if a run is interrupted.
 pub(in crate::jobs) struct Baselines {
     watch: RowWatch,
+    /// How full the last run left the watch.
+    left_over: f64,
     last_run: BTreeMap<BucketId, Baseline>,
     this_run: BTreeMap<BucketId, Baseline>,
 }
@@ -30,9 +35,26 @@ impl Baselines {
     pub(in crate::jobs) fn new(metadata: &Metadata) -> Self {
         Self {
             watch: metadata.handle().watch_rows(),
+            left_over: 0.0,
             last_run: BTreeMap::new(),
             this_run: BTreeMap::new(),
         }
+    }
+
+    /// Whether to run before the written keys overflow the watch, which would cost a full scan. Not if this run would
+    /// itself have to scan a bucket in full.
+    pub(super) fn wants_early_run(&self, metadata: &Metadata) -> bool {
+        if self.watch.fullness() < self.left_over + EARLY_RUN_AT {
+            return false;
+        }
+        let now = metadata.expiry_now().timestamp().0;
+        self.last_run.values().all(|baseline| {
+            now < baseline.next_due
+                && baseline
+                    .prefixes
+                    .iter()
+                    .all(|prefix| self.watch.is_complete(prefix))
+        })
     }
 
     /// Narrows a scan if that is safe. Must precede the view of its first page.
@@ -78,6 +100,7 @@ impl Baselines {
             .values()
             .flat_map(|baseline| baseline.prefixes.clone());
         self.watch.retain(&prefixes.collect());
+        self.left_over = self.watch.fullness();
     }
 
     fn take_written(&self, scan: &ExpiryScan) -> Option<BTreeSet<ObjectKey>> {

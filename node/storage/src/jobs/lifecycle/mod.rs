@@ -66,6 +66,11 @@ impl Job for Lifecycle {
         }: &mut Turn,
     ) -> Result<(), JobError> {
         let interval = shared.backends.policy().automation.interval;
+        let is_early = self
+            .baselines
+            .as_ref()
+            .is_some_and(|baselines| baselines.wants_early_run(&shared.metadata));
+        let interval = interval.map(|interval| if is_early { Duration::ZERO } else { interval });
         let record = shared.job_record(JobId::Lifecycle)?;
         let is_resting = !*requested
             && self

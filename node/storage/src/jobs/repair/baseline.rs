@@ -27,11 +27,15 @@ use crate::jobs::{JobError, JobId};
 const SAMPLE_PAGES: usize = 100;
 /// With this many blobs awaiting repair, a full pass counts them.
 const AWAITING_LIMIT: usize = 5_000;
+/// Written blobs are checked once they take this share of the watch. In unit tests that is 19 blobs.
+const CATCH_UP_AT: f64 = if cfg!(test) { 0.0002 } else { 0.25 };
 
 /// What a full pass without work has established.
 #[derive(Debug)]
 pub(super) struct Baseline {
     watch: RowWatch,
+    /// How full the last check left the watch, with blobs that need work.
+    left_over: f64,
     /// The policies under which every blob was checked.
     policies: Option<Goals>,
     /// The last blob of the previous sample.
@@ -52,6 +56,7 @@ impl Baseline {
     pub(super) fn begin(context: &Context) -> Self {
         let baseline = Self {
             watch: context.shared.metadata.handle().watch_rows(),
+            left_over: 0.0,
             policies: None,
             sampled: None,
         };
@@ -82,20 +87,8 @@ impl Baseline {
 
     /// `None` if a full pass is needed. After that or an error, the baseline must be dropped.
     pub(super) async fn confirm(&mut self, context: &Arc<Context>) -> Result<Option<Confirmed>, JobError> {
-        let Some(written) = self.take_written() else {
-            return Ok(None);
-        };
-        let view = context.shared.metadata.local();
-        let policies = context.policies(&view)?;
-        if !self.accepts_policies(policies.clone()) {
-            return Ok(None);
-        }
-        JobId::Replicate.count_scanned(written.len());
         let began = raft_time::monotonic();
-        let check = raft_time::spawn_blocking(move || -> Result<Option<(Batch, u64)>, Fault> {
-            Ok(plan_rows(&view, &policies, &written)?.zip(count_awaiting(&view)?))
-        });
-        let Some((work, awaiting_repair)) = check.await??.filter(|(work, _)| self.accepts_work(work)) else {
+        let Some((work, awaiting_repair)) = self.check_written(context).await? else {
             return Ok(None);
         };
         let reading = began.age();
@@ -112,6 +105,37 @@ impl Baseline {
             awaiting_repair,
             rest: scan.rest() + reading * REST_PER_READING,
         }))
+    }
+
+    /// Checks the written blobs early if they threaten to overflow the watch, which would cost a full pass. Drops the
+    /// baseline if they need one anyway.
+    pub(super) async fn catch_up(slot: &mut Option<Self>, context: &Context) -> Result<(), JobError> {
+        let is_filling = |baseline: &mut Self| baseline.watch.fullness() >= baseline.left_over + CATCH_UP_AT;
+        if let Some(mut baseline) = slot.take_if(is_filling)
+            && baseline.check_written(context).await?.is_some()
+        {
+            *slot = Some(baseline);
+        }
+        Ok(())
+    }
+
+    /// The work of the watched blobs, and how many blobs await repair. `None` if a full pass is needed.
+    async fn check_written(&mut self, context: &Context) -> Result<Option<(Batch, u64)>, JobError> {
+        let Some(written) = self.take_written() else {
+            return Ok(None);
+        };
+        let view = context.shared.metadata.local().for_scan();
+        let policies = context.policies(&view)?;
+        if !self.accepts_policies(policies.clone()) {
+            return Ok(None);
+        }
+        JobId::Replicate.count_scanned(written.len());
+        let check = raft_time::spawn_blocking(move || -> Result<Option<(Batch, u64)>, Fault> {
+            Ok(plan_rows(&view, &policies, &written)?.zip(count_awaiting(&view)?))
+        });
+        let checked = check.await??.filter(|(work, _)| self.accepts_work(work));
+        self.left_over = self.watch.fullness();
+        Ok(checked)
     }
 
     fn take_written(&self) -> Option<BTreeSet<Bytes>> {

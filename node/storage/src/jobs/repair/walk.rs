@@ -124,7 +124,12 @@ impl Walk {
             let rest = self.round().await?;
             self.due = raft_time::monotonic() + rest.max(self.pool.end_pass());
         }
-        Ok(())
+        self.catch_up().await
+    }
+
+    /// Keeps the baseline valid between rounds.
+    pub(in crate::jobs) async fn catch_up(&mut self) -> Result<(), JobError> {
+        Baseline::catch_up(&mut self.baseline, &self.pool.context).await
     }
 
     /// Confirms the baseline, or else makes a full pass. Returns how long to rest.
@@ -186,6 +191,7 @@ impl Walk {
                 return Ok(Duration::ZERO);
             }
             baseline.take_if(|baseline| !baseline.accepts(&mut scan, &page));
+            Baseline::catch_up(&mut baseline, &self.pool.context).await?;
             let found = page.due.len() as u64 + page.held.values().sum::<u64>();
             pass.set_remaining(forecast.after_page(found, page.next).saturating_add(held + found));
             if page.due.len() > page.at_risk.len() {

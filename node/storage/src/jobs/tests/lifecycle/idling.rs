@@ -204,3 +204,18 @@ async fn stepped_job_keeps_its_baselines() {
     assert_eq!(rows_when_stepped(&world, |_| Lifecycle::default()).await, [3, 0]);
     world.finish().await;
 }
+
+#[tokio::test]
+async fn many_writes_start_a_narrow_run_early() {
+    let world = versioned().await;
+    let mut job = settled(&world, &rule("", "<Expiration><Days>30000</Days></Expiration>")).await;
+    world.change_policy(|policy| policy.automation.interval = Some(Duration::from_hours(1)));
+    let key = "k".repeat(1000);
+    for expected in [0, 4000] {
+        add_markers(&world, &key, 1000).await;
+        add_markers(&world, &key, 1000).await;
+        assert_eq!(rows_of_step(&world, &mut job).await, expected);
+    }
+    assert_eq!(rows_of_step(&world, &mut job).await, 0);
+    world.finish().await;
+}

@@ -107,3 +107,19 @@ async fn stepped_job_keeps_its_baseline() {
     assert_eq!(rows, [BLOBS, SAMPLE]);
     world.finish().await;
 }
+
+#[tokio::test]
+async fn many_writes_are_checked_between_rounds() {
+    let world = world(1, 1).await;
+    let (_stop, stopped) = watch::channel(false);
+    let (mut walk, _) = settled(&world, &stopped).await;
+    for (keys, checked) in [(0..1, 0), (1..20, 20)] {
+        for key in keys {
+            put(&world, &format!("new{key}"), 1).await;
+        }
+        assert_eq!(rows_of(Box::pin(walk.catch_up())).await, checked);
+    }
+    assert_eq!(round(&mut walk).await, SAMPLE);
+    walk.finish().await;
+    world.finish().await;
+}
