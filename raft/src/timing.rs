@@ -7,15 +7,15 @@ use std::time::Duration;
 pub(crate) struct Timing {
     /// The longest round trip or log sync with which the cluster must work.
     pub(crate) max_round_trip: Duration,
-    /// How often the leader has all states compared.
-    pub(crate) digest_interval: Duration,
+    /// How often the leader has all states compared. `None` adapts to the size of the state.
+    pub(crate) digest_interval: Option<Duration>,
 }
 
 impl Default for Timing {
     fn default() -> Self {
         Self {
             max_round_trip: Duration::from_millis(250),
-            digest_interval: Duration::from_secs(3600),
+            digest_interval: None,
         }
     }
 }
@@ -40,6 +40,13 @@ impl Timing {
         self.max_round_trip * 6
     }
 
+    /// The time between checksums that take `scan` each. By default they run 1 % of the time, but a divergence must
+    /// not go unnoticed for over a day.
+    pub(crate) fn digest_rest(self, scan: Duration) -> Duration {
+        let adapted = (scan * 100).clamp(Duration::from_hours(1), Duration::from_hours(24));
+        self.digest_interval.unwrap_or(adapted)
+    }
+
     /// Status warns of round trips and syncs that take longer.
     pub(crate) fn warning(self) -> Duration {
         self.max_round_trip.mul_f64(0.8)
@@ -48,4 +55,22 @@ impl Timing {
 
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn digest_rest_follows_the_scan_unless_it_is_set() {
+        let fixed = Timing {
+            digest_interval: Some(Duration::from_secs(2)),
+            ..Timing::default()
+        };
+        for (scan, rest) in [(1, 3600), (100, 10_000), (1000, 86_400)] {
+            let scan = Duration::from_secs(scan);
+            assert_eq!(Timing::default().digest_rest(scan).as_secs(), rest);
+            assert_eq!(fixed.digest_rest(scan).as_secs(), 2);
+        }
+    }
 }

@@ -54,7 +54,9 @@ pub(super) async fn open_store(
     if let Some(limit) = local.settings().max_round_trip {
         store.set_max_round_trip(limit);
     }
-    if let Some(interval) = local.settings().digest_interval {
+    if let Some(interval) = local.settings().digest_interval
+        && local.settings().has_digest_interval
+    {
         store.set_digest_interval(interval);
     }
     let size = Sizes::of(local).block_cache;

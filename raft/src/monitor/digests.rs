@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_time::Age as _;
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::tasks::INTERVAL;
@@ -22,8 +23,14 @@ const AFTER_BOOT: Duration = Duration::from_secs(60);
 const ROWS_PER_PAUSE: u32 = 10_000;
 const PAUSE: Duration = Duration::from_millis(20);
 
+pub(super) fn start(handle: &MetadataHandle) {
+    let (sender, receiver) = watch::channel(Duration::ZERO);
+    tokio::spawn(compute(handle.clone(), sender));
+    tokio::spawn(request(handle.clone(), receiver));
+}
+
 /// Appends the entries while this node leads. A single node only looks for damage, and needs no entry.
-pub(super) async fn request(handle: MetadataHandle) {
+async fn request(handle: MetadataHandle, scan_time: watch::Receiver<Duration>) {
     let shared = handle.shared();
     let mut last = raft_time::monotonic();
     let mut checked_boot = None;
@@ -31,7 +38,8 @@ pub(super) async fn request(handle: MetadataHandle) {
         sleep(INTERVAL).await;
         let boot = shared.health.known.lock().peers.last_boot;
         let is_after_boot = checked_boot != Some(boot) && boot.age() >= AFTER_BOOT;
-        if !is_after_boot && last.age() < shared.health.timing.digest_interval {
+        let rest = shared.health.timing.digest_rest(*scan_time.borrow());
+        if !is_after_boot && last.age() < rest {
             continue;
         }
         last = raft_time::monotonic();
@@ -46,7 +54,7 @@ pub(super) async fn request(handle: MetadataHandle) {
     }
 }
 
-pub(super) async fn compute(handle: MetadataHandle) {
+async fn compute(handle: MetadataHandle, scan_time: watch::Sender<Duration>) {
     let shared = handle.shared();
     // Dropped with this task, which stops the scan.
     let running = Arc::new(());
@@ -66,9 +74,13 @@ pub(super) async fn compute(handle: MetadataHandle) {
             }
             running.strong_count() > 0
         };
+        let began = raft_time::monotonic();
         let scan = raft_time::spawn_blocking(move || view.checksum(goes_on));
         match scan.await {
-            Ok(Ok(Some(value))) => shared.health.known.lock().checksum = Some(StateChecksum { index, value }),
+            Ok(Ok(Some(value))) => {
+                shared.health.known.lock().checksum = Some(StateChecksum { index, value });
+                scan_time.send_replace(began.age());
+            }
             Ok(Err(error)) => tracing::error!(%error, "cannot checksum the metadata"),
             Ok(Ok(None)) | Err(_) => {}
         }

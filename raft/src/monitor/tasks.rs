@@ -37,8 +37,7 @@ pub(crate) fn start(handle: &MetadataHandle) {
     };
     tokio::spawn(monitor.run());
     tokio::spawn(keep_record(handle.clone()));
-    tokio::spawn(digests::compute(handle.clone()));
-    tokio::spawn(digests::request(handle.clone()));
+    digests::start(handle);
 }
 
 /// Never waits for a disk or a peer.

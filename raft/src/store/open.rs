@@ -171,10 +171,10 @@ impl Store {
         self.timing.max_round_trip = limit.max(Timing::default().max_round_trip);
     }
 
-    /// Sets how often this node, as the leader, has all nodes compare their states. The default is one hour.
+    /// Sets how often this node, as the leader, has all nodes compare their states. The default depends on their size.
     #[doc(hidden)]
     pub fn set_digest_interval(&mut self, interval: Duration) {
-        self.timing.digest_interval = interval;
+        self.timing.digest_interval = Some(interval);
     }
 
     /// How far the directory has come.

@@ -39,6 +39,7 @@ section! {
         /// takes up to ten times as long. Set the same value on every node.
         max_round_trip: Duration = key(Form::Time(millis(250), millis(600))).default("250ms").local();
         /// How often all nodes checksum their metadata and compare the results. The leader's value applies.
+        /// If unset, it grows to 100 times the duration of a checksum, up to a day.
         digest_interval: Duration = key(Form::Time(millis(2000), hours(720))).default("1h").local();
         /// Maximum number of nodes promoted to voter automatically; must be odd. Additional nodes replicate and
         /// serve requests without voting. The leader's value applies.

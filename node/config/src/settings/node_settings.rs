@@ -31,6 +31,9 @@ pub struct NodeSettings {
     pub max_round_trip: Option<Duration>,
     /// `cluster.digest_interval`; `None` without a `cluster` section.
     pub digest_interval: Option<Duration>,
+    /// Whether the file sets `cluster.digest_interval`.
+    #[doc(hidden)]
+    pub has_digest_interval: bool,
     /// `cluster.gateway_prefix`.
     pub gateway_prefix: Option<String>,
     /// `website.listen_addr`.
@@ -51,6 +54,7 @@ impl NodeSettings {
             block_cache_size: root.metadata.block_cache_size.value(),
             max_round_trip: root.cluster.max_round_trip.checked().copied(),
             digest_interval: root.cluster.digest_interval.checked().copied(),
+            has_digest_interval: root.cluster.digest_interval.is_given(),
             gateway_prefix: root.cluster.gateway_prefix.value(),
             website_addr: root.website.listen_addr.value(),
             website_domain: root.website.domain.value(),
