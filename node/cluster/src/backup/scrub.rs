@@ -34,6 +34,8 @@ pub(super) type Copies = Vec<(Arc<AttachedBackend>, FileCopy)>;
 /// Which copies a pass reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Extent {
+    /// Like `Free`, but only of the newest backup and of files that need another copy. Damage widens it to `Free`.
+    Newest,
     /// Those that cost nothing to read.
     Free,
     /// All, as far as the budgets allow.
@@ -145,8 +147,13 @@ impl Shipper {
             // It cannot be verified without the previous piece.
             return Ok(true);
         }
+        if scrub.extent == Extent::Newest && !scrub.is_newest(&name) {
+            let size = copies.first().map_or(0, |(_, copy)| copy.size);
+            if self.lacking_targets(scrub, &name, copies, size)?.is_empty() {
+                return Ok(true);
+            }
+        }
         let mut intact = None;
-        let mut holders = Vec::new();
         let mut damaged = Vec::new();
         for (holder, copy) in copies {
             // A billed copy is worth its price once the free ones are damaged.
@@ -165,7 +172,9 @@ impl Shipper {
                     }
                 }
             }
-            holders.push(Arc::clone(holder));
+        }
+        if scrub.extent == Extent::Newest && !damaged.is_empty() {
+            scrub.extent = Extent::Free;
         }
         let Some((bytes, continuation)) = intact else {
             let is_lost = scrub.knows_all_copies && damaged.len() == copies.len();
@@ -174,8 +183,7 @@ impl Shipper {
             return Ok(!is_lost);
         };
         scrub.continuation = continuation;
-        let mut further = self.further_targets(holders, bytes.len() as u64)?;
-        further.retain(|target| scrub.is_newest(&name) || !self.ledger.was_pruned(target.id, &name));
+        let further = self.lacking_targets(scrub, &name, copies, bytes.len() as u64)?;
         for target in damaged.into_iter().chain(further) {
             if self.try_spend(scrub, &name, target.id, cost(Operation::Put, bytes.len() as u64))? {
                 self.rewrite(target, name, bytes.clone()).await;
@@ -185,6 +193,20 @@ impl Shipper {
             }
         }
         Ok(true)
+    }
+
+    /// The backends that should get another copy of a file.
+    fn lacking_targets(
+        &self,
+        scrub: &Scrub,
+        name: &Name,
+        copies: &Copies,
+        size: u64,
+    ) -> Result<Vec<Arc<AttachedBackend>>, Fault> {
+        let holders = copies.iter().map(|(holder, _)| Arc::clone(holder)).collect();
+        let mut targets = self.further_targets(holders, size)?;
+        targets.retain(|target| scrub.is_newest(name) || !self.ledger.was_pruned(target.id, name));
+        Ok(targets)
     }
 
     /// Older backups leave half of the allowance to the newest.

@@ -71,6 +71,8 @@ pub struct Progress {
     pub(super) has_surveyed: bool,
     /// Whether this leader has begun to read them back.
     pub(super) has_scrubbed: bool,
+    /// Whether a drain has met a damaged file since then.
+    pub(super) has_met_damage: bool,
     pub(super) scrub: Option<Scrub>,
     /// The backups that an unfinished survey has made independent of draining backends.
     pub(super) rescued: BTreeSet<Name>,

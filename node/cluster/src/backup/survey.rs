@@ -48,8 +48,10 @@ impl Shipper {
             None
         } else if unscrubbed_for > scrub::INTERVAL_MS + patience {
             Some(Extent::All)
+        } else if progress.has_met_damage {
+            is_all_reachable.then_some(Extent::Free)
         } else {
-            (is_all_reachable && !progress.has_scrubbed).then_some(Extent::Free)
+            (is_all_reachable && !progress.has_scrubbed).then_some(Extent::Newest)
         };
         let unlisted_for = position.written_ms.saturating_sub(position.surveyed_ms);
         let is_old = unlisted_for > INTERVAL_MS && unlisted_for > FILES_PER_SURVEY * self.spacing()?;
@@ -91,6 +93,8 @@ impl Shipper {
         position.check_interim(&copies);
         if let Some(extent) = extent {
             progress.has_scrubbed = true;
+            // A pass over the newest backup may not reach the damaged file.
+            progress.has_met_damage &= extent == Extent::Newest;
             let knows_all_copies = is_all_reachable
                 && holders
                     .iter()
@@ -173,7 +177,7 @@ impl Shipper {
                     }
                     // The next survey determines how much this shortens the restorable span.
                     Err(CopyFault::Damaged(_) | CopyFault::OtherSecret) => {
-                        progress.has_scrubbed = false;
+                        progress.has_met_damage = true;
                         // An unreachable backend may have this piece intact.
                         for rest in last.pieces() {
                             if rest > name && !staying.contains_key(&rest) {

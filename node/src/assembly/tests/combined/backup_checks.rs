@@ -100,6 +100,25 @@ fn damaged_and_missing_copies_are_rewritten() {
 }
 
 #[test]
+fn a_new_leader_reads_older_backups_only_after_damage() {
+    let mut world = with_log();
+    world.admin("jobs run backup");
+    world.settle();
+    let snapshots = files(&world, "disk1", "last");
+    let oldest = &snapshots[0];
+    let intact = fs::read(oldest).unwrap();
+    corrupt(oldest);
+    super::accidents::restart(&mut world).unwrap();
+    world.settle();
+    assert!(fs::read(oldest).unwrap() != intact);
+
+    corrupt(files(&world, "disk1", "last").last().unwrap());
+    super::accidents::restart(&mut world).unwrap();
+    world.settle();
+    assert!(fs::read(oldest).unwrap() == intact);
+}
+
+#[test]
 fn a_file_without_an_intact_copy_ends_the_span() {
     for kind in ["last", "log"] {
         let mut world = with_log();
