@@ -2,6 +2,7 @@
 
 mod accounts;
 mod buckets;
+mod census;
 mod classes;
 mod confirm_time;
 mod diagnosis;

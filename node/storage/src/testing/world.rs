@@ -405,7 +405,7 @@ impl World {
     }
 
     /// Seals the session in use, as a leader does that did not hear of it.
-    pub(crate) async fn seal_session(&self) {
+    pub async fn seal_session(&self) {
         let session = self.metadata.session();
         let seal = SealSession {
             session: session.id(),
@@ -416,7 +416,7 @@ impl World {
     }
 
     /// Lets the session in use find that it is sealed: by the answer to its next command.
-    pub(crate) async fn find_sealed(&self) {
+    pub async fn find_sealed(&self) {
         let session = self.metadata.session();
         let refused = session
             .submit(Command::SealSession(SealSession {

@@ -399,6 +399,7 @@ impl World {
 
     /// Compares what clients see with the model.
     pub(super) fn check(&self) {
+        self.node().check_census();
         let mut seen = self.observe();
         if matches!(self.fault, Some(Fault::Away(_))) {
             for (name, _) in seen.versions().iter().filter(|(_, version)| version.is_lost()) {

@@ -146,7 +146,7 @@ impl Steps {
     }
 
     /// Opens another session in the place of a sealed one.
-    pub(crate) async fn renew_session(&self) -> Result<(), String> {
+    pub async fn renew_session(&self) -> Result<(), String> {
         let mut running = self.running.clone();
         let renewed = self.shared.open_another_session(&mut running).await;
         renewed.map_err(|error| error.to_string())
