@@ -114,6 +114,28 @@ async fn disks_half_fail() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_idle_disk_rests_until_status_finds_it_hung() {
+    let Some(rig) = Rig::start("an_idle_disk_rests").await else {
+        return;
+    };
+    // The first backups and markers take a few minutes.
+    let deadline = Instant::now() + Duration::from_secs(200);
+    loop {
+        let syncs = rig.objects.passed();
+        sleep(Duration::from_secs(32)).await;
+        if rig.objects.passed() == syncs {
+            break;
+        }
+        assert!(Instant::now() < deadline, "the idle disk keeps being synced");
+    }
+    rig.objects.hang();
+    let status = rig.machines[0].admin("status").out;
+    assert!(status.contains("the disk of backend node-3 hangs"), "{status}");
+    rig.objects.recover();
+    rig.until_healthy().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn links_half_fail() {
     run("links_half_fail", in_both_roles(&LINKS)).await;
 }

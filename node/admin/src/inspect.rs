@@ -1,10 +1,12 @@
-//! Asks another node about its problems, directories and requests. This bypasses the Raft thread, which a hung disk
-//! can block.
+//! Asks another node about its problems, disks, directories and requests. This bypasses the Raft thread, which a hung
+//! disk can block.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api_admin::proto::RequestWatch;
+use futures_util::future::join_all;
+use node_cluster::attachment::write_probes::SPIN_UP;
 use node_cluster::enrollment::channel::{receive, send};
 use node_cluster::enrollment::directory;
 use node_cluster::enrollment::directory::Directory;
@@ -12,6 +14,7 @@ use node_common::findings::{Code, Finding};
 use node_config::tls::INSPECT_PROTOCOL;
 use node_server::lifecycle::AssembleError;
 use raft::PeerStream;
+use raft_machine::queries;
 use raft_types::NodeName;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -34,6 +37,8 @@ pub(crate) enum Request {
     /// With the name of the admin.
     Watch(String, Box<RequestWatch>),
     Support,
+    /// The response has the name and fault of each disk that fails a write probe.
+    ProbeDisks,
 }
 
 impl Administrator {
@@ -49,6 +54,13 @@ impl Administrator {
                 Request::Directory(path) => send(&mut io, &directory::inspect(&path).await).await,
                 Request::Watch(admin, watch) => send(&mut io, &self.watchers.poll(&admin, *watch)).await,
                 Request::Support => send(&mut io, &self.support_report()).await,
+                Request::ProbeDisks => {
+                    let faults = match self.service() {
+                        Ok(service) => service.probe_own_disks().await,
+                        Err(_) => Vec::new(),
+                    };
+                    send(&mut io, &faults).await
+                }
             }
         };
         if let Ok(Err(error)) = timeout(DIRECTORY_LIMIT, serve).await {
@@ -91,6 +103,61 @@ impl AdminService {
         let dial = || Box::pin(self.access.dial(INSPECT_PROTOCOL, node));
         let response = timeout(PROBLEMS_LIMIT, fetch_problems(node, dial)).await;
         response.ok().flatten().unwrap_or_default()
+    }
+
+    /// Has every reachable node probe its disks, because an idle disk can die unnoticed. Each finding is about a backend.
+    pub(crate) async fn probe_disks(&self) -> Vec<Finding> {
+        let policy = self.backends.policy();
+        let mut owners = queries::nodes(&self.metadata.local()).unwrap_or_default();
+        owners.retain(|(id, node)| {
+            let has_disk = policy
+                .backends
+                .iter()
+                .any(|disk| disk.node.as_ref() == Some(&node.name));
+            has_disk && self.metadata.handle().probe_error(*id).is_none()
+        });
+        let probes: Vec<_> = owners
+            .iter()
+            .map(|(_, node)| self.probe_disks_on(&node.name))
+            .collect();
+        let responses = join_all(probes).await;
+        let mut found = Vec::new();
+        for ((_, node), faults) in owners.iter().zip(responses) {
+            for (backend, what) in faults.unwrap_or_default() {
+                let finding = Finding::new(Code::DiskFaulty, what);
+                found.push(finding.on_node(node.name.as_str()).about(&backend));
+            }
+        }
+        found
+    }
+
+    /// `None` if the node does not respond. Releases up to 0.5.0 never do, but probe every ten seconds unasked.
+    async fn probe_disks_on(&self, node: &NodeName) -> Option<Vec<(String, String)>> {
+        if *node == self.access.own {
+            return Some(self.probe_own_disks().await);
+        }
+        let dial = Box::pin(self.access.dial(INSPECT_PROTOCOL, node));
+        let stream = timeout(PROBLEMS_LIMIT, dial).await.ok()?.ok()?;
+        let response = timeout(SPIN_UP + PROBLEMS_LIMIT, exchange(stream, Request::ProbeDisks));
+        response.await.ok()?.ok()
+    }
+
+    /// Skips the disks that are not attached, which have a problem of their own.
+    async fn probe_own_disks(&self) -> Vec<(String, String)> {
+        let policy = self.backends.policy();
+        let mut probes = Vec::new();
+        for listed in &policy.backends {
+            if listed.node.as_ref() == Some(&self.access.own)
+                && self.backends.takes_writes(&listed.name)
+                && let Some(disk) = self.access.disks.get(&listed.name)
+            {
+                probes.push(async move {
+                    let confirmed = self.access.write_probes.confirm(&disk, &self.backends).await;
+                    confirmed.err().map(|fault| (listed.name.to_string(), fault))
+                });
+            }
+        }
+        join_all(probes).await.into_iter().flatten().collect()
     }
 
     /// The outer error means that the node cannot be asked, and the inner one that it cannot use the directory.

@@ -77,6 +77,11 @@ impl AdminService {
         caller: Caller,
         read: fn(&View) -> Tables,
     ) -> (ClusterStatus, Health) {
+        // Comes first, because reports would grow stale while a disk spins up.
+        let faulty_disks = match caller {
+            Caller::Operator => Box::pin(self.probe_disks()).await,
+            Caller::Monitor => Vec::new(),
+        };
         let (overview, legacy_objects, census) = tokio::join!(
             self.settled_overview(),
             Box::pin(self.legacy_object_problems(caller)),
@@ -109,6 +114,7 @@ impl AdminService {
             own: (self.agreement.node, own),
             received: by_node(&nodes, reports),
             cut_off: ids.clone().filter(|id| handle.is_cut_off(*id)).collect(),
+            faulty_disks,
             probe_errors: ids
                 .clone()
                 .filter_map(|id| Some((id, handle.probe_error(id)?)))
@@ -131,6 +137,14 @@ impl AdminService {
             found.extend(own.map(|finding| finding.on_node(&status.answered_by)));
         }
         found.extend(facts.findings(&status.nodes));
+        for disk in &facts.faulty_disks {
+            let is_same = |other: &Finding| {
+                other.code == disk.code && other.node == disk.node && other.subject == disk.subject
+            };
+            if !found.iter().any(is_same) {
+                found.push(disk.clone());
+            }
+        }
         found.extend(self.stored_problems(&view, &facts));
         found.extend(legacy_objects);
         let last_backup = checked("last backup", last_backup_ms(&view), &mut found);
@@ -277,6 +291,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) received: BTreeMap<NodeId, ReceivedReport>,
     /// The running nodes that another node cannot connect to.
     pub(crate) cut_off: Vec<NodeId>,
+    /// The disks that have just failed a write probe.
+    pub(crate) faulty_disks: Vec<Finding>,
     /// Why the responding node cannot reach these peers.
     pub(crate) probe_errors: BTreeMap<NodeId, String>,
     /// The nodes that would not vote in an election now.

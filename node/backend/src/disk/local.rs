@@ -33,6 +33,7 @@ pub struct LocalDisk {
     reserve: Reserve,
     packing: Packing,
     is_guarded: bool,
+    was_used: AtomicBool,
     expected: watch::Sender<Option<Identity>>,
     state: Mutex<State>,
     /// Outlives a cancelled request, so that a hung disk blocks only one thread.
@@ -104,6 +105,7 @@ impl LocalDisk {
             reserve,
             packing,
             is_guarded: true,
+            was_used: AtomicBool::new(false),
             expected: watch::Sender::new(None),
             state: Mutex::new(State {
                 path: Some(path.to_owned()),
@@ -132,6 +134,17 @@ impl LocalDisk {
     /// Whether this is the disk's path.
     pub fn is_at(&self, path: &Path) -> bool {
         self.state.lock().path.as_deref() == Some(path)
+    }
+
+    /// The path, and the latest change of the directory there. `None` once the disk is closed.
+    pub fn location(&self) -> Option<(PathBuf, DirectoryChange)> {
+        let state = self.state.lock();
+        Some((state.path.clone()?, state.latest))
+    }
+
+    /// Whether a request of any node has begun since the last call. Its end would not do: a hung request has none.
+    pub fn take_use(&self) -> bool {
+        self.was_used.swap(false, Ordering::Relaxed)
     }
 
     /// Replaces the handle with an unverified one of `path`.
@@ -214,6 +227,7 @@ impl LocalDisk {
     }
 
     async fn handle(&self) -> Result<Arc<Handle>> {
+        self.was_used.store(true, Ordering::Relaxed);
         if let Some(handle) = self.fresh() {
             return Ok(handle);
         }

@@ -21,6 +21,8 @@ use raft_types::current::Feature;
 use raft_types::{BackendName, NodeName};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
+use crate::attachment::write_probes::WriteProbes;
+
 /// Concurrent handshakes with one node. A peer port drops handshakes beyond its limit, and a burst of requests needs a
 /// connection each.
 const HANDSHAKES: usize = 8;
@@ -42,6 +44,7 @@ pub struct BackendAccess {
     classes: Arc<Mutex<BTreeMap<BackendName, ProviderClass>>>,
     pub own: NodeName,
     pub disks: Arc<DiskServer>,
+    pub write_probes: Arc<WriteProbes>,
     /// Accepts the leader's streams for replica copies, once the jobs have started.
     pub work_queue: Arc<OnceLock<mpsc::Sender<PeerStream>>>,
     /// `None` without a `cluster` section.
@@ -80,6 +83,7 @@ impl BackendAccess {
             classes: Arc::default(),
             own: local.name.clone(),
             disks,
+            write_probes: Arc::default(),
             work_queue: Arc::default(),
             tls: section
                 .map(|section| PeerTls::load(section.tls.clone()))

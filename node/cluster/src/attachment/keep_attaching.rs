@@ -4,7 +4,6 @@
 //! time, so a hung disk ties up only one thread for each.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +23,7 @@ use tokio::task::JoinSet;
 use crate::attachment::access::BackendAccess;
 use crate::attachment::mounts;
 use crate::attachment::open::{Attacher, found_on};
+use crate::attachment::write_probes::ACTIVE_INTERVAL;
 use crate::settings::agreement::Agreement;
 
 /// Poll interval for an unusable backend. Short compared with mounting a disk by hand or at boot.
@@ -35,9 +35,6 @@ const LONGEST_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Time between checks that a local directory still has its identity.
 const DIRECTORY_CHECK: Duration = Duration::from_secs(10);
-
-/// A disk whose small write takes longer is compared with the others.
-const SLOW_WRITE: Duration = Duration::from_millis(250);
 
 /// The dependencies for attaching a backend.
 #[derive(Debug, Clone)]
@@ -76,9 +73,6 @@ impl AttachParts {
     /// Notices a directory that was emptied or is unreadable, which fails no write. The first read is not metered, so
     /// that an idle node has no usage to report.
     async fn check_directory(&self, backend: &BackendSettings) {
-        if let BackendKind::Node { path, .. } = &backend.kind {
-            self.check_writes(&backend.name, path).await;
-        }
         if matches!(
             found_on(backend, &self.access, None).await,
             Ok(Found::Identity(_))
@@ -86,19 +80,6 @@ impl AttachParts {
             return;
         }
         mounts::reread_identity(&self.backends, &backend.name).await;
-    }
-
-    /// Notices a disk that hangs, is slow or refuses writes, even while only other nodes write to it.
-    async fn check_writes(&self, name: &BackendName, path: &Path) {
-        let mut write = std::pin::pin!(crate::enrollment::directory::try_write(path));
-        let outcome = tokio::time::timeout(SLOW_WRITE, &mut write).await;
-        if !matches!(outcome, Ok(Ok(()))) {
-            self.backends.suspect_disk(name);
-        }
-        if outcome.is_err() {
-            // Waiting keeps a hung disk from taking another thread at each check.
-            drop(write.await);
-        }
     }
 
     /// What an operator can do about a directory of this node that is missing, empty or unreadable.
@@ -180,6 +161,9 @@ impl Keeper {
         if parts.access.local_directory(settings).is_some() {
             task.spawn(watch_mount(parts.clone(), settings.name.clone()));
         }
+        if settings.node() == Some(&parts.access.own) {
+            task.spawn(probe_writes(parts.clone(), settings.clone()));
+        }
         Self {
             settings: settings.clone(),
             task,
@@ -233,6 +217,18 @@ async fn watch_mount(parts: AttachParts, name: BackendName) {
         tokio::time::sleep(INTERVAL).await;
         if let Some(disk) = parts.access.disks.get(&name) {
             mounts::check(&disk, &parts.metadata, &parts.backends).await;
+        }
+    }
+}
+
+/// Runs beside [`keep`], whose identity read can hang.
+async fn probe_writes(parts: AttachParts, settings: BackendSettings) {
+    loop {
+        tokio::time::sleep(ACTIVE_INTERVAL).await;
+        if !needs_opening(&parts.backends, &settings)
+            && let Some(disk) = parts.access.disks.get(&settings.name)
+        {
+            parts.access.write_probes.tick(&disk, &parts.backends);
         }
     }
 }

@@ -8,3 +8,4 @@ pub mod open;
 #[doc(hidden)]
 pub mod standalone_disk;
 pub mod stores;
+pub mod write_probes;

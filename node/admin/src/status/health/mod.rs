@@ -149,7 +149,9 @@ impl<'a> Findings<'a> {
             ..
         } = self.facts;
         let holders = Holders::of(self.service, backends, nodes, received);
-        let connected = holders.without(&self.cut_off_disks());
+        let connected = holders
+            .without(&self.cut_off_disks())
+            .without(&self.faulty_disks());
         let readable = connected.within_budget(self.service, self.view, backends)?;
         let trusted = self.rechecks(&readable)?;
         let policy = self.service.backends.policy();

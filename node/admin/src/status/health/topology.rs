@@ -40,6 +40,15 @@ impl Findings<'_> {
         disks
     }
 
+    /// The disks that have just failed a write probe. Only the kernel's cache may still make them look readable.
+    pub(super) fn faulty_disks(&self) -> Vec<BackendId> {
+        let faults = &self.facts.faulty_disks;
+        let rows = self.facts.backends.iter();
+        rows.filter(|(_, row)| faults.iter().any(|fault| fault.subject == row.name.as_str()))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
     pub(super) fn locate_disks(&mut self) {
         let Ok(settings) = self.service.current_settings() else {
             return;

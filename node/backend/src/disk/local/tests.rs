@@ -166,3 +166,17 @@ async fn a_closed_disk_keeps_no_handle() {
     assert_refused(rig.peer.head(&key("first")).await);
     assert!(rig.owner.current().is_none());
 }
+
+#[tokio::test]
+async fn requests_count_as_use_from_their_start() {
+    let rig = Rig::in_use().await;
+    assert!(rig.owner.take_use(), "a peer has written");
+    rig.owner.compare_with_path().await;
+    assert!(!rig.owner.take_use());
+
+    let name = key("unfinished");
+    let (_writer, body) = Body::channel(1);
+    let mut put = rig.owner.put(&name, body, PutOptions::default());
+    assert!(futures_util::FutureExt::now_or_never(&mut put).is_none());
+    assert!(rig.owner.take_use());
+}
