@@ -123,6 +123,19 @@ impl Health {
         self.known.lock().note_rollback();
     }
 
+    /// Whether the saved record lacks only report counters, and nothing has happened beyond its committed entry. A peer
+    /// that is resumed from a memory snapshot of such a time has forgotten no vote or entry, so the counters that
+    /// would reveal it need not survive a restart. `term` and `last_index` are this node's.
+    pub(crate) fn is_idle(&self, term: u64, last_index: u64) -> bool {
+        let Some(saved) = self.saved.try_lock() else {
+            return false;
+        };
+        let is_settled = saved
+            .committed
+            .is_some_and(|entry| entry.term == term && entry.index == last_index);
+        is_settled && !self.known.lock().record.has_progress_over(&saved)
+    }
+
     /// Writes the record if it has changed. Blocks on the disk.
     pub(crate) fn save(&self) -> Result<(), Error> {
         let mut saved = self.saved.lock();

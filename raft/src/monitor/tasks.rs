@@ -154,7 +154,11 @@ async fn keep_record(handle: MetadataHandle) {
         }
         if saved_at.is_none_or(|at| at.age() >= SAVE_INTERVAL) && shared.has_peers() {
             saved_at = Some(raft_time::monotonic());
-            if let Err(error) = health.save_async().await {
+            let term = shared.leadership.borrow().term;
+            let last_index = shared.log.last_log_id().map_or(0, |last| last.index());
+            if !health.is_idle(term, last_index)
+                && let Err(error) = health.save_async().await
+            {
                 tracing::debug!(%error, "cannot save the watermarks");
             }
         }

@@ -84,6 +84,16 @@ impl Record {
             .map_err(Error::io("write", &directory.join(FILE)))
     }
 
+    /// Whether the records differ in more than the peers' report counters, which also advance in an idle cluster.
+    pub(crate) fn has_progress_over(&self, saved: &Self) -> bool {
+        let without_counters = |record: &Self| {
+            let mut record = record.clone();
+            record.watermarks.values_mut().for_each(|mark| mark.sequence = 0);
+            record
+        };
+        without_counters(self) != without_counters(saved)
+    }
+
     pub(crate) fn is_out_of_service(&self) -> bool {
         matches!(self.stage(), Stage::Damaged | Stage::Diverged)
     }
@@ -138,4 +148,28 @@ pub(crate) fn finish_reset(directory: &Path, identity: &Identity) -> Result<(), 
         record.write(directory)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn report_counters_alone_are_no_progress() {
+        let record = |boot: &'static str, sequence, index| {
+            let mark = Watermark {
+                nonce: boot.into(),
+                sequence,
+                index,
+            };
+            Record {
+                watermarks: [(2, mark)].into(),
+                ..Record::default()
+            }
+        };
+        let saved = record("first", 1, 7);
+        assert!(!record("first", 2, 7).has_progress_over(&saved));
+        assert!(record("first", 2, 8).has_progress_over(&saved));
+        assert!(record("second", 1, 7).has_progress_over(&saved));
+    }
 }
