@@ -1,6 +1,7 @@
 //! Optional background work and per-bucket policies.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use node_common::{
     BackgroundSettings, BucketOverrides, MaintenanceSettings, RebalanceSettings, ScrubSettings,
@@ -10,6 +11,11 @@ use raft_types::BucketName;
 use super::Diagnostics;
 use crate::BackendSettings;
 use crate::schema::RootKeys;
+
+const DEFAULT_SCRUB_INTERVAL: Duration = Duration::from_mins(10);
+const DAY: Duration = Duration::from_hours(24);
+/// A run saves its position only at its end, so a short period is divided too.
+const FEWEST_SCRUB_RUNS: u32 = 30;
 
 pub(super) fn build(root: &RootKeys) -> MaintenanceSettings {
     let rebalance = &root.rebalance;
@@ -25,14 +31,27 @@ pub(super) fn build(root: &RootKeys) -> MaintenanceSettings {
             bytes_per_sec: rebalance.bytes_per_sec.filter(|rate| *rate > 0),
         },
         scrub: ScrubSettings {
-            interval: Some(*integrity.scrubber_interval)
-                .filter(|interval| *integrity.enabled && !interval.is_zero()),
+            interval: Some(scrub_interval(
+                *integrity.scrubber_interval,
+                *integrity.scrubber_period,
+            ))
+            .filter(|interval| *integrity.enabled && !interval.is_zero()),
             batch_size: bounded(*integrity.scrubber_batch_size, 100, 10_000),
             mode: *integrity.scrubber_mode,
         },
         stale_uploads: *root.cleanup_queue.multipart_stale_timeout,
         housekeeping_share: *root.housekeeping.share,
     }
+}
+
+/// A period sets the amount of work, so by default it is done in daily runs, between which disks rest. The stored
+/// settings omit default values, so a default that is written out must count as unset.
+fn scrub_interval(interval: Duration, period: Option<Duration>) -> Duration {
+    let Some(period) = period.filter(|_| interval == DEFAULT_SCRUB_INTERVAL) else {
+        return interval;
+    };
+    let days = period.as_secs().div_ceil(DAY.as_secs()) as u32;
+    (period / days.max(FEWEST_SCRUB_RUNS)).max(interval)
 }
 
 pub(super) fn background(root: &RootKeys, findings: &mut Diagnostics) -> BackgroundSettings {

@@ -38,7 +38,8 @@ section! {
         verify_on_read = key(Form::Flag).no_effect(ALWAYS_VERIFIED);
         /// Verify data on replication.
         verify_on_replicate = key(Form::Flag).no_effect(ALWAYS_VERIFIED);
-        /// Time between two batches; `0s` turns scrubbing off.
+        /// Time between two runs; `0s` turns scrubbing off. With `scrubber_period`, the default of `10m` grows to a
+        /// thirtieth of the period, up to a day.
         scrubber_interval: Duration = key(Form::TimeOrOff(YEAR)).default("10m").live();
         /// Blobs per batch; 0 means the default, and at most 10000 are used.
         scrubber_batch_size: usize = key(ANY_COUNT).default("100").live();

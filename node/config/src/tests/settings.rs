@@ -310,6 +310,28 @@ fn deprecated_fields_still_have_the_node_keys() {
 }
 
 #[test]
+fn a_scrub_period_without_an_interval_runs_daily() {
+    for (keys, minutes) in [
+        ("scrubber_mode: full", Some(10)),
+        ("scrubber_period: 720h", Some(24 * 60)),
+        ("scrubber_period: 2160h", Some(24 * 60)),
+        ("scrubber_period: 30h", Some(60)),
+        ("scrubber_period: 1h", Some(10)),
+        ("scrubber_period: 720h, scrubber_interval: 5m", Some(5)),
+        ("scrubber_period: 720h, scrubber_interval: 0s", None),
+    ] {
+        let cluster = minimal(&format!("integrity: {{enabled: true, {keys}}}"))
+            .config
+            .cluster;
+        assert_eq!(
+            cluster.maintenance.scrub.interval,
+            minutes.map(Duration::from_mins),
+            "{keys}"
+        );
+    }
+}
+
+#[test]
 fn off_is_stored_as_zero_for_older_nodes() {
     let with = |value: &str| {
         let yaml = format!(

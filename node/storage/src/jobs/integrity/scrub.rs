@@ -67,13 +67,14 @@ impl Job for Scrub {
         };
         let began = now.0;
         let elapsed = Duration::from_millis(began.saturating_sub(progress.finished_ms));
-        let period = period.filter(|_| !progress.requested);
         let interval = settings.interval.unwrap_or_default();
         let start = progress.after().map_or(0, position);
-        let end = period.map(|period| range_end(progress.after(), elapsed, interval, period));
+        let due = period.map(|period| range_end(progress.after(), elapsed, interval, period));
+        let end = due.filter(|_| !progress.requested);
         let pass = shared.begin_pass(JobId::Scrub, None);
         let started = Instant::now();
         loop {
+            let from = progress.after().map_or(0, position);
             let mut blobs = next_batch(shared, &progress, settings.batch_size).await?;
             blobs.retain(|(blob, _)| end.is_none_or(|end| position(*blob) <= end));
             if !verify_batch(shared, &turn.stopped, &pass, &blobs).await? {
@@ -91,7 +92,12 @@ impl Job for Scrub {
                     report_cycle(shared, interval.div_duration_f64(period));
                 }
             }
-            if last.is_none() || end.is_none() {
+            // A requested run postpones the next scheduled one, so it also covers the range that is due by now.
+            let is_behind = settings.interval.is_some()
+                && due
+                    .zip(progress.after().map(position))
+                    .is_some_and(|(due, reached)| from < reached && reached < due);
+            if last.is_none() || (end.is_none() && !is_behind) {
                 break;
             }
             // A run can take days, so the next one continues from here under the new settings.

@@ -154,6 +154,16 @@ async fn a_full_bucket_takes_only_writes_that_do_not_grow_it() {
 
 #[tokio::test]
 async fn scrubbing_by_period_takes_as_many_batches_as_it_needs() {
+    Box::pin(scrub_seven_blobs(false, 7)).await;
+}
+
+#[tokio::test]
+async fn a_requested_scrub_also_covers_what_is_due() {
+    // Its last batch wraps around.
+    Box::pin(scrub_seven_blobs(true, 8)).await;
+}
+
+async fn scrub_seven_blobs(is_requested: bool, checks: u64) {
     let mut world = world(1, 1).await;
     let hour = Some(Duration::from_hours(1));
     world.change_policy(|policy| {
@@ -167,6 +177,9 @@ async fn scrubbing_by_period_takes_as_many_batches_as_it_needs() {
     background.scrub_period = hour;
     world.jobs.shared.backends.pace().configure(background);
     put_many(&world, 7).await;
+    if is_requested {
+        execute(&world, JobId::Scrub.control(JobChange::Run)).await;
+    }
     let jobs = Jobs::start(world.take_jobs());
     until("the run", || async {
         let reports = world.local_status.job_status.reports();
@@ -174,7 +187,7 @@ async fn scrubbing_by_period_takes_as_many_batches_as_it_needs() {
             .iter()
             .find(|report| report.job == JobId::Scrub.name())
             .map_or(0, |report| report.items);
-        (verified == 7).then_some(()).ok_or(verified.to_string())
+        (verified == checks).then_some(()).ok_or(verified.to_string())
     })
     .await;
     jobs.stop().await;
