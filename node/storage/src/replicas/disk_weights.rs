@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use node_planner::Candidate;
 use raft_types::BackendId;
@@ -15,6 +16,18 @@ const FEW_REPLICAS: u64 = 64;
 const LOCAL_TOLERANCE: f64 = 1.0 / 32.0;
 /// Below this fraction of the mean utilization, a disk counts as new.
 const NEW_BELOW: f64 = 0.75;
+/// About the size from which a replica gets its own file.
+const PACKED_BELOW: u64 = 64 << 10;
+
+/// The seed of the draw for a body of `bytes`. Small bodies at one log index go to the same disks, where they share a
+/// sync of the pack. All others are spread, including multipart uploads, which are placed with a length of 0.
+pub(super) fn seed_for(bytes: u64, applied: u64, draws: &AtomicU64) -> u64 {
+    let shared = applied << 32;
+    if (1..PACKED_BELOW).contains(&bytes) {
+        return shared;
+    }
+    shared ^ draws.fetch_add(1, Ordering::Relaxed)
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Space {
@@ -154,5 +167,17 @@ mod tests {
     #[test]
     fn a_local_disk_of_average_utilization_comes_first() {
         assert_eq!(writes([50.0; 4], [0, 1, 2, 3])[3], 1_000);
+    }
+
+    #[test]
+    fn only_small_bodies_at_one_index_share_their_disks() {
+        let draws = AtomicU64::new(0);
+        let seed = |bytes, applied| seed_for(bytes, applied, &draws);
+        assert_eq!(seed(100, 7), seed(4096, 7));
+        assert_ne!(seed(100, 7), seed(100, 8));
+        for bytes in [0, PACKED_BELOW] {
+            let first = seed(bytes, 7);
+            assert_ne!(seed(bytes, 7), first);
+        }
     }
 }

@@ -5,7 +5,6 @@ mod widen;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use node_backend::backoff;
 use node_common::{CompressionSettings, MinSpread, ReplicationSettings, Shortage, names};
@@ -20,7 +19,7 @@ use super::attached::{AttachedBackend, Backends};
 use super::claim::Claim;
 use super::classes::spans_domains;
 use super::destination::{BeginError, Destination};
-use super::disk_weights::{DiskOrder, DiskWeights};
+use super::disk_weights::{DiskOrder, DiskWeights, seed_for};
 use super::epoch::Epochs;
 use super::size_limit::largest_replica;
 use super::writer::REPLAY;
@@ -220,8 +219,8 @@ impl Route {
         let disk_order = match policy.routing {
             RoutingStrategy::Pack => None,
             RoutingStrategy::Spread => {
-                let seed = backends.routes_drawn.fetch_add(1, Ordering::Relaxed);
-                DiskWeights::new(&survey).draw(&candidates, &local, seed ^ (tables.applied_index() << 32))
+                let seed = seed_for(bytes, tables.applied_index(), &backends.routes_drawn);
+                DiskWeights::new(&survey).draw(&candidates, &local, seed)
             }
         };
         let route = Self {
