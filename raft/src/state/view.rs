@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::RwLock;
 use prost::Message;
-use raft_machine::queries::{self, StateDigest};
+use raft_machine::queries::{self, Occupancy, StateDigest};
 use raft_machine::{Fault, ReadTables, StorageFault};
 use raft_types::current::Table;
 use raft_types::records::BackendRecord;
@@ -49,6 +49,7 @@ struct Shared {
     settings_revision: OnceLock<u64>,
     users_revision: OnceLock<u64>,
     backends: OnceLock<Vec<(BackendId, BackendRecord)>>,
+    occupancies: RwLock<BTreeMap<BackendId, Arc<Occupancy>>>,
     rows: RwLock<BTreeMap<Vec<u8>, Option<Bytes>>>,
 }
 
@@ -87,6 +88,7 @@ impl View {
                 settings_revision: OnceLock::new(),
                 users_revision: OnceLock::new(),
                 backends: OnceLock::new(),
+                occupancies: RwLock::default(),
                 rows: RwLock::default(),
             }),
             applied,
@@ -216,6 +218,23 @@ impl View {
         Ok(self.shared.backends.get_or_init(|| backends).as_slice())
     }
 
+    /// [`queries::occupancy`], scanned once for all clones of a view. Every PUT needs it for each nearly full backend.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    #[doc(hidden)]
+    pub fn occupancy(&self, backend: BackendId) -> Result<Arc<Occupancy>, Fault> {
+        if let Some(known) = self.shared.occupancies.read().get(&backend) {
+            return Ok(Arc::clone(known));
+        }
+        let occupancy = Arc::new(queries::occupancy(self, backend)?);
+        self.shared
+            .occupancies
+            .write()
+            .insert(backend, Arc::clone(&occupancy));
+        Ok(occupancy)
+    }
+
     /// The last entry in this view and the digest of everything in it. Nodes that have applied the same
     /// entries have equal digests. Reads the whole state.
     ///
@@ -317,5 +336,9 @@ mod tests {
         assert_eq!(old.shared.rows.read().len(), 1);
         assert!(old.backends().unwrap().is_empty());
         assert_eq!(store.state.view().backends().unwrap().len(), 1);
+        let occupancy = |view: &View| view.occupancy(BackendId(1)).unwrap();
+        let scanned = occupancy(&store.state.view());
+        assert!(Arc::ptr_eq(&scanned, &occupancy(&store.state.view())));
+        assert!(!Arc::ptr_eq(&scanned, &occupancy(&old)));
     }
 }

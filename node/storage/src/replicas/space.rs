@@ -71,7 +71,7 @@ pub(super) fn stranded(backend: &BackendView, tables: &View, bytes: u64) -> Resu
     if !backend.is_near_quota(bytes.saturating_add(margin)) {
         return Ok(0);
     }
-    let occupancy = queries::occupancy(tables, backend.id)?;
+    let occupancy = tables.occupancy(backend.id)?;
     let mut stranded = occupancy.reserved;
     for (_, row) in &occupancy.held {
         let unanswered = if row.recalled.is_some() { row.idle() } else { 0 };

@@ -40,10 +40,15 @@ const HOT: &[Table] = &[
     Table::Keys,
     Table::Feeds,
     Table::Sites,
+    Table::BucketCounters,
+    Table::BackendCounters,
+    Table::Wraps,
+    // For the latest rewind of the clock, which writes to a bucket with history read.
+    Table::Jobs,
 ];
 
 /// Limit of rows carried to the next transaction. Beyond it the cache starts empty.
-const HOT_ROWS_KEPT: usize = 1024;
+const HOT_ROWS_KEPT: usize = 2048;
 
 /// Frequently read rows, carried from one transaction to the next.
 #[doc(hidden)]

@@ -120,7 +120,19 @@ fn a_row_that_one_command_writes_twice_counts_once() {
 
 #[test]
 fn carried_hot_rows_are_current_and_need_no_lookup() {
-    let keys = [0, 1, 2, 3].map(|row| Bytes::copy_from_slice(&[Table::Buckets.number(), row]));
+    for table in [
+        Table::Buckets,
+        Table::BucketCounters,
+        Table::BackendCounters,
+        Table::Wraps,
+        Table::Jobs,
+    ] {
+        assert_carried(table);
+    }
+}
+
+fn assert_carried(table: Table) {
+    let keys = [0, 1, 2, 3].map(|row| Bytes::copy_from_slice(&[table.number(), row]));
     let mut tables = MemoryTables::new();
     tables.write(keys[..3].iter().map(|key| (key.clone(), Some(bytes(1)))));
     let mut first = Transaction::new(&tables);
