@@ -125,9 +125,13 @@ impl<B: Backend> Backend for Backoff<B> {
     }
 
     fn put<'a>(&'a self, key: &'a BackendKey, body: Body, options: PutOptions) -> Reply<'a, Stored> {
+        let md5 = body.md5.clone();
         match body.into_memory() {
             Ok(bytes) => {
-                let put = move || self.inner.put(key, Body::from_bytes(bytes.clone()), options);
+                let put = move || {
+                    let body = Body::from_bytes(bytes.clone()).with_md5(md5.clone());
+                    self.inner.put(key, body, options)
+                };
                 Box::pin(self.retried(Operation::Put, key, put))
             }
             Err(body) => Box::pin(self.paced(Operation::Put, self.inner.put(key, body, options))),

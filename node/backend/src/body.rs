@@ -12,6 +12,8 @@ use futures_util::Stream;
 use raft_trace::timings::Timer;
 use tokio::sync::mpsc;
 
+use crate::shared_md5::SharedMd5;
+
 /// Maximum number of pieces that a [`BodyWriter`] may be ahead of the backend. One being written, one ready and two in
 /// transit keep both sides busy. A piece is at most one frame chunk (1 MiB), so a body buffers at most 4 MiB.
 pub(crate) const CHANNEL_PIECES: usize = 4;
@@ -28,6 +30,7 @@ pub struct Body {
     source: Source,
     /// The backend's timer. It stops while the client or a slower replica holds up the body.
     pub(crate) timer: Timer,
+    pub(crate) md5: Option<SharedMd5>,
 }
 
 enum Source {
@@ -113,7 +116,16 @@ impl Body {
             progress: None,
             source,
             timer: Timer::default(),
+            md5: None,
         }
+    }
+
+    /// Shares the MD5, if a provider needs it, with other bodies that have the same bytes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_md5(mut self, md5: Option<SharedMd5>) -> Self {
+        self.md5 = md5;
+        self
     }
 
     /// The declared length in bytes.

@@ -68,6 +68,7 @@ pub mod observe;
 pub mod plain;
 pub mod port;
 pub mod s3;
+mod shared_md5;
 pub mod space;
 pub mod timeout;
 
@@ -84,3 +85,5 @@ pub use listing::{
     Entry, EntryKind, IncompleteId, ListRequest, Listing, Page, Position, ProviderVersion, Target, TargetKind,
 };
 pub use port::{Backend, Evidence, GetOptions, Head, PutMode, PutOptions, Reply, Stored};
+#[doc(hidden)]
+pub use shared_md5::SharedMd5;

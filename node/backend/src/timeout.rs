@@ -161,10 +161,13 @@ impl<B: Backend> Backend for Timeout<B> {
 
     fn put<'a>(&'a self, key: &'a BackendKey, body: Body, options: PutOptions) -> Reply<'a, Stored> {
         Box::pin(async move {
+            let md5 = body.md5.clone();
             let stored = match body.into_memory() {
                 // Wholly handed over, so there is nothing to watch but its end.
                 Ok(bytes) => {
-                    let put = self.inner.put(key, Body::from_bytes(bytes), options);
+                    let put = self
+                        .inner
+                        .put(key, Body::from_bytes(bytes).with_md5(md5), options);
                     self.within(self.limit, Operation::Put, put).await
                 }
                 Err(mut body) => {

@@ -28,6 +28,7 @@ use crate::findings::{ChecksumSupport, Findings};
 use crate::key::{BackendKey, KeyError, KeyPrefix};
 use crate::listing::{ListRequest, Listing, Target};
 use crate::port::{Evidence, PutMode, PutOptions, Reply};
+use crate::shared_md5::SharedMd5;
 
 const TEXT: &[u8] = b"Holdfast tries out what this provider can do. This object may be deleted.\n";
 /// An upper bound on the stored size of a blob, including its frame.
@@ -259,9 +260,14 @@ impl<'a> Probe<'a> {
             mode: PutMode::Replace,
             ..PutOptions::default()
         };
-        let put = self
-            .backend
-            .put_proved(key, content, proof, options, PutMode::Create);
+        let put = self.backend.put_proved(
+            key,
+            content,
+            proof,
+            options,
+            PutMode::Create,
+            SharedMd5::default(),
+        );
         let stored = unthrottled(Box::pin(put).await)?;
         Ok(stored.is_ok_and(|stored| stored.evidence != Evidence::None))
     }

@@ -6,7 +6,6 @@ use aws_sdk_s3::operation::put_object::builders::PutObjectFluentBuilder as PutRe
 use bytes::Bytes;
 use http::header::ETAG;
 use http::{HeaderMap, Method};
-use md5::{Digest, Md5};
 use raft_types::checksum::Crc64;
 
 use super::direct::{Call, header};
@@ -22,6 +21,7 @@ use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::findings::{ChecksumSupport, Findings};
 use crate::key::{BackendKey, KeyKind};
 use crate::port::{Evidence, PutMode, PutOptions, Stored};
+use crate::shared_md5::SharedMd5;
 
 pub(super) const CHECKSUM: &str = "x-amz-checksum-crc64nvme";
 /// The error for a success response that is no evidence of a write.
@@ -59,6 +59,7 @@ impl S3Backend {
             )));
         }
         let findings = self.findings().await.map_err(Error::unsent)?;
+        let md5 = body.md5.clone().unwrap_or_default();
         let content = match body.into_memory() {
             Ok(bytes) => Content::Whole(bytes),
             // There is no last byte to hold back, so the request itself waits for the end.
@@ -78,7 +79,14 @@ impl S3Backend {
         };
         let proof = self.proof(&findings, &content, options.checksum);
         let stored = self
-            .put_proved(key, content, proof, PutOptions { mode, ..options }, options.mode)
+            .put_proved(
+                key,
+                content,
+                proof,
+                PutOptions { mode, ..options },
+                options.mode,
+                md5,
+            )
             .await;
         self.reprobe_if_refused(stored.as_ref().err());
         stored
@@ -124,18 +132,17 @@ impl S3Backend {
         proof: Proof,
         options: PutOptions,
         intent: PutMode,
+        md5: SharedMd5,
     ) -> Result<Stored> {
         let failed = |kind| self.error(kind, Operation::Put);
-        let mut hasher = Hasher::new(options.checksum, (proof == Proof::ETag).then(Md5::default));
+        let mut hasher = Hasher::new(options.checksum, (proof == Proof::ETag).then(|| md5.clone()));
         let (size, sent, receipt) = match content {
             Content::Whole(bytes) => {
                 hasher.update(&bytes);
                 let size = bytes.len() as u64;
                 let sent = hasher.finish().map_err(failed)?;
                 let checksum = (proof == Proof::Header).then_some(sent.crc);
-                let receipt = self
-                    .put_hashed(key, bytes, options.mode, checksum, sent.md5)
-                    .await?;
+                let receipt = self.put_hashed(key, bytes, options.mode, checksum, md5).await?;
                 (size, sent, receipt)
             }
             Content::Streamed(mut body) => {
@@ -191,23 +198,24 @@ impl S3Backend {
         mode: PutMode,
         checksum: Option<Crc64>,
     ) -> Result<HeaderMap> {
-        self.put_hashed(key, body, mode, checksum, None).await
+        self.put_hashed(key, body, mode, checksum, SharedMd5::default())
+            .await
     }
 
-    /// `md5` is the body's, if it has been computed already.
+    /// `md5` may have hashed the body already.
     async fn put_hashed(
         &self,
         key: &BackendKey,
         body: Bytes,
         mode: PutMode,
         checksum: Option<Crc64>,
-        md5: Option<[u8; 16]>,
+        md5: SharedMd5,
     ) -> Result<HeaderMap> {
         let checksum = checksum.map(encoded);
         // Buckets with Object Lock refuse a put that has neither.
         let md5 = checksum
             .is_none()
-            .then(|| md5.unwrap_or_else(|| Md5::digest(&body).into()))
+            .then(|| md5.of_whole(&body))
             .map(aws_smithy_types::base64::encode);
         let headers = &[
             ("content-md5", md5.as_deref()),

@@ -11,12 +11,12 @@ use bytes::Bytes;
 use crc_fast::CrcAlgorithm;
 use futures_util::StreamExt;
 use http_body::{Frame, SizeHint};
-use md5::{Digest, Md5};
 use parking_lot::Mutex;
 use raft_types::checksum::Crc64;
 
 use crate::body::Body;
 use crate::error::ErrorKind;
+use crate::shared_md5::SharedMd5;
 
 /// The digests of a body.
 #[derive(Debug, Clone, Copy)]
@@ -28,12 +28,12 @@ pub(super) struct Digests {
 /// Computes [`Digests`] and verifies the body against its declared checksum.
 pub(super) struct Hasher {
     crc: crc_fast::Digest,
-    md5: Option<Md5>,
+    md5: Option<SharedMd5>,
     announced: Option<Crc64>,
 }
 
 impl Hasher {
-    pub(super) fn new(announced: Option<Crc64>, md5: Option<Md5>) -> Self {
+    pub(super) fn new(announced: Option<Crc64>, md5: Option<SharedMd5>) -> Self {
         Self {
             crc: crc_fast::Digest::new(CrcAlgorithm::Crc64Nvme),
             md5,
@@ -57,7 +57,7 @@ impl Hasher {
         }
         Ok(Digests {
             crc,
-            md5: self.md5.take().map(|md5| md5.finalize().into()),
+            md5: self.md5.take().map(SharedMd5::finish),
         })
     }
 }

@@ -10,7 +10,7 @@ use api_s3::port::{BodyError, VerifiedBody};
 use bytes::{Buf, Bytes};
 use futures_util::FutureExt;
 use futures_util::future::select_all;
-use node_backend::{BodyWriter, ErrorKind};
+use node_backend::{BodyWriter, ErrorKind, SharedMd5};
 use raft_types::checksum::Crc64;
 use raft_types::{BackendId, BlobId};
 use tokio::time::{Instant, timeout};
@@ -49,6 +49,8 @@ pub(super) struct FanOut<'a> {
     unstarted: Unstarted,
     /// `None` before the first byte.
     replay: Option<Replay>,
+    /// `None` without providers, since disks need no MD5.
+    md5: Option<SharedMd5>,
     lanes: Vec<Lane>,
     patience: Duration,
     finished: Finished,
@@ -106,6 +108,7 @@ impl<'a> FanOut<'a> {
             holders: Vec::new(),
             unstarted: Unstarted::default(),
             replay: None,
+            md5: None,
             lanes: Vec::new(),
             patience: PATIENCE,
             finished: Finished::default(),
@@ -117,6 +120,7 @@ impl<'a> FanOut<'a> {
     /// Starts the puts.
     pub(super) fn start(&mut self, replay: Replay) {
         self.replay = Some(replay);
+        self.md5 = self.route.has_providers().then(SharedMd5::default);
         self.start_puts();
     }
 
@@ -449,7 +453,7 @@ impl<'a> FanOut<'a> {
     fn start_puts(&mut self) {
         let Some(replay) = &self.replay else { return };
         for destination in self.unstarted.0.drain(..) {
-            let (put, writer) = replay.start(destination, Arc::clone(self.memory));
+            let (put, writer) = replay.start(destination, Arc::clone(self.memory), self.md5.clone());
             self.lanes.push(Lane {
                 put,
                 writer,

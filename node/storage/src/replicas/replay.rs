@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use node_backend::{Backend, BackendKey, Body, BodyWriter};
+use node_backend::{Backend, BackendKey, Body, BodyWriter, SharedMd5};
 use raft_types::checksum::Crc64;
 
 use super::checked::CheckedBody;
@@ -90,10 +90,11 @@ impl Replay {
         &self,
         destination: Destination,
         memory: Arc<WriteMemory>,
+        md5: Option<SharedMd5>,
     ) -> (PutTask, Option<BodyWriter>) {
         match self {
             Self::Whole(bytes, crc) => {
-                let body = Body::from_bytes(bytes.clone());
+                let body = Body::from_bytes(bytes.clone()).with_md5(md5);
                 let checksum = OnceLock::from(*crc);
                 let put = |to: Destination| async move { to.put_checked_by(body, &checksum).await };
                 (PutTask::start(destination, memory, put), None)
@@ -113,6 +114,7 @@ impl Replay {
             }
             Self::Streamed { pieces, checksum, .. } => {
                 let (writer, body) = resumed(pieces.clone(), destination.attempt.stored);
+                let body = body.with_md5(md5);
                 let checksum = Arc::clone(checksum);
                 let put = |to: Destination| async move { to.put_checked_by(body, &checksum).await };
                 (PutTask::start(destination, memory, put), Some(writer))
