@@ -24,8 +24,8 @@ use crate::error::ErrorKind;
 use crate::port::{Evidence, Head};
 
 /// Cached reads up to this size run on the calling thread. The copy takes a few microseconds, less than a handoff to
-/// another thread.
-const INLINE_READ: u64 = 64 << 10;
+/// another thread. A chunk of 64 KiB fits with its tag and the blob's header.
+const INLINE_READ: u64 = 68 << 10;
 
 /// Reads up to this size run as one step, from open to close. Every request needs a buffer of this size anyway.
 const SMALL_READ: u64 = 256 << 10;
@@ -283,4 +283,23 @@ fn length_of(part: &Range<u64>) -> Result<usize, Failure> {
             "the length exceeds this machine's address space",
         ))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::BackendKey;
+    use crate::fs::RootPolicy;
+
+    #[test]
+    fn a_sealed_chunk_is_read_inline_wherever_a_byte_is() {
+        const SEALED: usize = (64 << 10) + 16;
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("k"), vec![1; SEALED]).unwrap();
+        let threads = Threads::new(&"disk".parse().unwrap());
+        let tree = Tree::open(folder.path(), RootPolicy::MustExist, threads).unwrap();
+        let place = Place::of(&BackendKey::parse("k").unwrap()).unwrap();
+        let is_inline = |range| matches!(try_inline(&tree, &place, range), Ok(Inline::Done(_)));
+        assert_eq!(is_inline(None), is_inline(ByteRange::new(0, 1)));
+    }
 }

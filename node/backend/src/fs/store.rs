@@ -47,6 +47,10 @@ const SYNC_EVERY: u64 = 32 << 20;
 /// the page cache.
 const WRITE_BACK_EVERY: u64 = 4 << 20;
 
+/// The same for a starved body. Many slow uploads would otherwise pile up dirty pages, and stall other requests when
+/// the kernel flushes them all at once.
+const STARVED_WRITE_BACK_EVERY: u64 = 128 << 10;
+
 /// Maximum number of slices per vectored write: Linux's UIO_MAXIOV.
 const MAX_SLICES: usize = 1_024;
 
@@ -182,6 +186,7 @@ struct Batch {
     bytes: u64,
     /// The extra memory grant for a large batch.
     spare: Option<Taken>,
+    is_starved: bool,
 }
 
 impl Batch {
@@ -204,6 +209,7 @@ impl Batch {
                 piece = body.next() => piece,
                 () = &mut starved => {
                     body.stop_waiting();
+                    batch.is_starved = true;
                     return Ok(batch);
                 }
             };
@@ -215,7 +221,15 @@ impl Batch {
 
     /// Writes the batch and releases its memory.
     fn write_to(self, file: &mut Pending) -> Result<(), Failure> {
-        file.append(&self.pieces)
+        file.append(&self.pieces, self.write_back_every())
+    }
+
+    fn write_back_every(&self) -> u64 {
+        if self.is_starved {
+            STARVED_WRITE_BACK_EVERY
+        } else {
+            WRITE_BACK_EVERY
+        }
     }
 
     fn add(&mut self, piece: Result<Bytes, BodyError>) -> Result<(), Failure> {
@@ -234,7 +248,7 @@ fn store_pieces(
     headroom: Headroom,
 ) -> Result<Stored, Failure> {
     let mut file = Pending::begin(tree, place, 0, headroom)?;
-    file.append(pieces)?;
+    file.append(pieces, WRITE_BACK_EVERY)?;
     file.publish(options)
 }
 
@@ -324,7 +338,7 @@ impl Pending {
         }
     }
 
-    fn append(&mut self, pieces: &[Bytes]) -> Result<(), Failure> {
+    fn append(&mut self, pieces: &[Bytes], write_back_every: u64) -> Result<(), Failure> {
         let Some(file) = &self.file else { return Ok(()) };
         self.check_headroom(pieces.iter().map(|piece| piece.len() as u64).sum())?;
         let before = self.size;
@@ -348,7 +362,7 @@ impl Pending {
             }
         }
         // Aligned, so that the next write does not touch a page under write-back.
-        let boundary = self.size - self.size % WRITE_BACK_EVERY;
+        let boundary = self.size - self.size % write_back_every;
         if boundary > before {
             recycle_pages(file, boundary);
         }
@@ -506,6 +520,7 @@ mod tests {
         let batch = Batch::gather(&mut body, &BodyMemory::unbounded()).await.unwrap();
         assert_eq!(batch.bytes, body.length());
         assert!(body.is_finished());
+        assert_eq!(batch.write_back_every(), WRITE_BACK_EVERY);
     }
 
     #[tokio::test]
@@ -533,5 +548,6 @@ mod tests {
         let batch = Batch::gather(&mut body, &BodyMemory::unbounded()).await.unwrap();
         assert_eq!(batch.bytes, PIECE as u64);
         assert!(batch.spare.is_none());
+        assert_eq!(batch.write_back_every(), STARVED_WRITE_BACK_EVERY);
     }
 }
