@@ -28,23 +28,27 @@ const OLDEST_LISTED: usize = 10;
 /// The watches on this node.
 #[derive(Debug, Default)]
 pub struct Watchers {
-    /// All that a request reads while there is no watch. Written under the lock.
+    /// Spares requests the lock of `state` while there is no watch. Written under that lock.
     is_active: AtomicBool,
     state: Mutex<State>,
+    /// Kept without a watch too, so that `top` shows requests that began before it. Locked after `state`.
+    unfinished: Mutex<HashMap<RequestId, Unfinished>>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     /// By caller and id, so that one caller cannot drain another's watch.
     watchers: BTreeMap<(String, u64), Watcher>,
-    unfinished: HashMap<RequestId, Unfinished>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Unfinished {
-    request: TracedRequest,
+    record: RequestRecord,
+    details: RequestDetails,
+    shows_keys: bool,
     started: Instant,
-    timings: Timings,
+    /// `None` if the request began without a watch.
+    timings: Option<Timings>,
 }
 
 #[derive(Debug)]
@@ -110,7 +114,9 @@ impl Watchers {
             response.is_new = true;
         }
         if watch.summarize {
-            response.requests = state.oldest(&watch);
+            response.requests = self.running(&watch);
+            response.totals.extend(running_by_user(&response.requests));
+            response.requests.truncate(OLDEST_LISTED);
         }
         if !watch.is_last {
             let watcher = Watcher {
@@ -125,24 +131,36 @@ impl Watchers {
         }
         response
     }
-}
 
-impl State {
-    fn oldest(&self, watch: &RequestWatch) -> Vec<TracedRequest> {
-        let mut all: Vec<_> = self.unfinished.values().collect();
+    /// Oldest first.
+    fn running(&self, watch: &RequestWatch) -> Vec<TracedRequest> {
+        let mut all: Vec<Unfinished> = self.unfinished.lock().values().cloned().collect();
         all.sort_by_key(|entry| entry.started);
         let requests = all.into_iter().map(|entry| {
-            let mut request = entry.request.clone();
-            request.at_ms = SystemClock.now().0;
-            request.duration_us = entry.started.elapsed().as_micros() as u64;
-            request.waits = waits(&entry.timings);
+            let duration = entry.started.elapsed();
+            let mut request = describe(&entry.record, &entry.details, entry.shows_keys);
+            request.duration_us = duration.as_micros() as u64;
+            request.waits = waits(&entry.timings.unwrap_or_default(), duration);
             request
         });
-        requests
-            .filter(|request| matches(watch, request))
-            .take(OLDEST_LISTED)
-            .collect()
+        requests.filter(|request| matches(watch, request)).collect()
     }
+}
+
+fn running_by_user(requests: &[TracedRequest]) -> Vec<RequestTotal> {
+    let mut users = BTreeMap::<&str, RequestTotal>::new();
+    for request in requests {
+        let name = request.user.as_deref().unwrap_or("(none)");
+        let total = users
+            .entry(name)
+            .or_insert_with(|| RequestTotal::named("running", name));
+        total.requests += 1;
+        total.time_us += request.duration_us;
+    }
+    let mut totals: Vec<RequestTotal> = users.into_values().collect();
+    totals.sort_by_key(|total| Reverse(total.time_us));
+    totals.truncate(MAX_NAMES);
+    totals
 }
 
 impl Watcher {
@@ -192,15 +210,25 @@ fn matches(watch: &RequestWatch, request: &TracedRequest) -> bool {
         && request.duration_us >= watch.min_duration_us
 }
 
-/// Longest first.
-fn waits(timings: &Timings) -> Vec<RequestTotal> {
+/// Longest first, and then the part of `duration` that none of them covers.
+fn waits(timings: &Timings, duration: Duration) -> Vec<RequestTotal> {
     let mut waits = Vec::new();
+    let mut other = RequestTotal::named("other", "");
     for (cause, spent) in timings.totals() {
         let mut wait = match cause {
             Cause::Raft => RequestTotal::named("raft", ""),
             Cause::Memory => RequestTotal::named("memory", ""),
             Cause::Client => RequestTotal::named("client", ""),
             Cause::Backend(name) => RequestTotal::named("backend", &name),
+            Cause::Queue(name) => RequestTotal::named("queue", &name),
+            Cause::Admission => RequestTotal::named("admission", ""),
+            Cause::Space => RequestTotal::named("space", ""),
+            Cause::Keys => RequestTotal::named("keys", ""),
+            Cause::Metadata => RequestTotal::named("metadata", ""),
+            Cause::Any => {
+                other.time_us = duration.saturating_sub(spent.time).as_micros() as u64;
+                continue;
+            }
         };
         wait.requests = spent.calls;
         wait.errors = spent.errors;
@@ -209,6 +237,9 @@ fn waits(timings: &Timings) -> Vec<RequestTotal> {
         waits.push(wait);
     }
     waits.sort_by_key(|wait| Reverse(wait.time_us));
+    if other.time_us > 0 {
+        waits.push(other);
+    }
     waits
 }
 
@@ -218,40 +249,51 @@ struct Observer {
     shows_keys: bool,
 }
 
-impl Observer {
-    /// Takes no header, query or claimed access key, because they can hold secrets.
-    fn describe(&self, record: &RequestRecord, details: &RequestDetails) -> TracedRequest {
-        let operation = details.operation.or(record.operation.map(Operation::from));
-        let operation = operation.map(Operation::name).or(details.sts_action);
-        let key = record.key.as_ref().filter(|_| self.shows_keys);
-        let mut request = TracedRequest::default();
-        request.request_id = record.id.to_string();
-        request.at_ms = SystemClock.now().0;
-        request.operation = operation.unwrap_or("unknown").to_owned();
-        request.client = details.client.map(|client| client.to_string());
-        request.user = record.user.as_deref().map(str::to_owned);
-        request.bucket = record.bucket.as_ref().map(|bucket| bucket.as_str().to_owned());
-        request.key = key.map(|key| key.as_str().to_owned());
-        request.status = record.status.map(|status| u32::from(status.as_u16()));
-        request.bytes_in = record.bytes_in;
-        request.bytes_out = record.bytes_out;
-        request.duration_us = record.duration.as_micros() as u64;
-        request
-    }
+/// Takes no header, query or claimed access key, because they can hold secrets.
+fn describe(record: &RequestRecord, details: &RequestDetails, shows_keys: bool) -> TracedRequest {
+    let operation = details.operation.or(record.operation.map(Operation::from));
+    let operation = operation.map(Operation::name).or(details.sts_action);
+    let key = record.key.as_ref().filter(|_| shows_keys);
+    let mut request = TracedRequest::default();
+    request.request_id = record.id.to_string();
+    request.at_ms = SystemClock.now().0;
+    request.operation = operation.unwrap_or("unknown").to_owned();
+    request.client = details.client.map(|client| client.to_string());
+    request.user = record.user.as_deref().map(str::to_owned);
+    request.bucket = record.bucket.as_ref().map(|bucket| bucket.as_str().to_owned());
+    request.key = key.map(|key| key.as_str().to_owned());
+    request.status = record.status.map(|status| u32::from(status.as_u16()));
+    request.bytes_in = record.bytes_in;
+    request.bytes_out = record.bytes_out;
+    request.duration_us = record.duration.as_micros() as u64;
+    request
 }
 
 impl RequestObserver for Observer {
     fn progressed(&self, record: &RequestRecord, details: &RequestDetails) -> Timings {
-        let Some(mut state) = self.watchers.active() else {
+        let is_watched = self.watchers.active().is_some();
+        if !is_watched && record.user.is_none() && record.bucket.is_none() {
             return Timings::default();
-        };
-        let entry = state.unfinished.entry(record.id).or_insert_with(|| Unfinished {
-            request: TracedRequest::default(),
+        }
+        let mut entry = Unfinished {
+            record: record.clone(),
+            details: details.clone(),
+            shows_keys: self.shows_keys,
             started: Instant::now(),
-            timings: Timings::recording(),
-        });
-        entry.request = self.describe(record, details);
-        entry.timings.clone()
+            timings: None,
+        };
+        let mut unfinished = self.watchers.unfinished.lock();
+        if let Some(earlier) = unfinished.remove(&record.id) {
+            entry.started = earlier.started;
+            entry.timings = earlier.timings;
+        }
+        let timings = if is_watched {
+            entry.timings.get_or_insert_with(Timings::recording).clone()
+        } else {
+            Timings::default()
+        };
+        unfinished.insert(record.id, entry);
+        timings
     }
 
     fn finished(&self, record: &RequestRecord) {
@@ -259,19 +301,20 @@ impl RequestObserver for Observer {
     }
 
     fn finished_with(&self, record: &RequestRecord, details: &RequestDetails) {
+        let entry = self.watchers.unfinished.lock().remove(&record.id);
         self.next.finished_with(record, details);
         let Some(mut state) = self.watchers.active() else {
             return;
         };
-        let mut request = self.describe(record, details);
+        let mut request = describe(record, details, self.shows_keys);
         let aborted = (record.ending == Ending::Aborted).then_some("Aborted");
         request.error = record
             .error
             .map(|error| error.name())
             .or(aborted)
             .map(str::to_owned);
-        if let Some(entry) = state.unfinished.remove(&record.id) {
-            request.waits = waits(&entry.timings);
+        if let Some(timings) = entry.and_then(|entry| entry.timings) {
+            request.waits = waits(&timings, record.duration);
         }
         let watchers = state.watchers.values_mut();
         for watcher in watchers.filter(|watcher| matches(&watcher.watch, &request)) {

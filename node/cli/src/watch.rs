@@ -224,6 +224,20 @@ impl Top {
             }
             lines.push(format!("\n{}", text(&rows)));
         }
+        let mut rows = table(&["USER", ">UNFINISHED", ">MEAN AGE"]);
+        for total in self
+            .totals
+            .iter()
+            .filter(|total| total.kind == "running")
+            .take(ROWS)
+        {
+            rows.add_row([
+                total.name.escape_debug().to_string(),
+                total.requests.to_string(),
+                milliseconds(total.time_us / total.requests.max(1)),
+            ]);
+        }
+        lines.push(format!("\n{}", text(&rows)));
         lines.push("\nOLDEST UNFINISHED REQUESTS".to_owned());
         lines.extend(self.unfinished.iter().take(ROWS).map(describe));
         format!("{start}{}\n", printable(&lines.join("\n")))

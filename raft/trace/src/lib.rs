@@ -5,6 +5,10 @@
 //! spans.
 
 #[doc(hidden)]
+pub mod requester;
+#[doc(hidden)]
+pub mod shares;
+#[doc(hidden)]
 pub mod timings;
 
 use std::collections::HashMap;

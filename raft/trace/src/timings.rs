@@ -20,6 +20,14 @@ pub enum Cause {
     Memory,
     Client,
     Backend(String),
+    /// This node's queue for a backend.
+    Queue(String),
+    Admission,
+    Space,
+    Keys,
+    Metadata,
+    /// The union of all waits.
+    Any,
 }
 
 /// A request's totals for one cause.
@@ -80,6 +88,19 @@ impl Timings {
         timer
     }
 
+    /// Adds a wait that ended before the recording began.
+    pub fn add(&self, cause: Cause, time: Duration) {
+        let Some(ledger) = self.0.as_ref().filter(|_| !time.is_zero()) else {
+            return;
+        };
+        let mut ledger = ledger.lock();
+        for cause in [cause, Cause::Any] {
+            let spent = ledger.entry(cause).or_default();
+            spent.calls += 1;
+            spent.time += time;
+        }
+    }
+
     /// The totals so far, including unfinished waits.
     pub fn totals(&self) -> BTreeMap<Cause, Spent> {
         let totals = self.0.as_ref().map(|ledger| ledger.lock().clone());
@@ -128,10 +149,15 @@ struct Call {
 
 impl Call {
     fn set_running(&self, is_running: bool) {
-        if let Some(spent) = self.ledger.lock().get_mut(&self.cause) {
-            spent.advance();
-            spent.running -= u32::from(self.is_running.swap(is_running, Ordering::Relaxed));
-            spent.running += u32::from(is_running);
+        let mut ledger = self.ledger.lock();
+        let was_running = self.is_running.swap(is_running, Ordering::Relaxed);
+        ledger.entry(Cause::Any).or_default();
+        for cause in [&self.cause, &Cause::Any] {
+            if let Some(spent) = ledger.get_mut(cause) {
+                spent.advance();
+                spent.running -= u32::from(was_running);
+                spent.running += u32::from(is_running);
+            }
         }
     }
 }

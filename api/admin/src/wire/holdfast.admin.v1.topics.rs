@@ -3014,7 +3014,8 @@ pub struct TracedRequest {
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RequestTotal {
-    /// In totals "user", "bucket" or "backend". In waits "raft", "memory", "client" or "backend".
+    /// In totals "user", "bucket", "backend", or "running" for the unfinished requests of a user. In waits "raft",
+    /// "memory", "client", "backend", "queue", "admission", "space", "keys", "metadata" or "other".
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]

@@ -117,6 +117,39 @@ async fn watches_are_bounded_and_expire() {
     assert!(trace("9").is_new);
 }
 
+#[tokio::test(start_paused = true)]
+async fn top_shows_requests_that_began_before_it() {
+    let watchers = Arc::new(Watchers::default());
+    let observer = watchers.observing(Arc::new(Unobserved), false);
+    observer.progressed(&record("ann", "a"), &RequestDetails::default());
+    tokio::time::advance(Duration::from_secs(1)).await;
+    let top = || watchers.poll("top", watch(r#"{"summarize": true}"#));
+    let shown = top();
+    assert_eq!(shown.requests[0].duration_us, 1_000_000);
+    assert_eq!(shown.requests[0].key, None);
+    let total = &shown.totals[0];
+    assert_eq!(
+        (total.kind.as_str(), total.name.as_str(), total.requests),
+        ("running", "ann", 1)
+    );
+    observer.finished(&record("ann", "a"));
+    assert!(top().requests.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn waits_cover_the_whole_duration() {
+    let watchers = Arc::new(Watchers::default());
+    let observer = watchers.observing(Arc::new(Unobserved), true);
+    watchers.poll("ops", watch("{}"));
+    let timings = observer.progressed(&record("ann", "a"), &RequestDetails::default());
+    timings.add(Cause::Admission, Duration::from_micros(3));
+    observer.finished(&record("ann", "a"));
+    let traced = watchers.poll("ops", watch("{}"));
+    let waits = traced.requests[0].waits.iter();
+    let waits: Vec<_> = waits.map(|wait| (wait.kind.as_str(), wait.time_us)).collect();
+    assert_eq!(waits, [("admission", 3), ("other", 7)]);
+}
+
 #[tokio::test]
 async fn reflection_serves_resolved_descriptors_behind_the_role_check() {
     let message = ServerReflectionRequest {

@@ -1,0 +1,122 @@
+//! The user that a task works for, so that every layer can charge that user's shares.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::task::futures::TaskLocalFuture;
+
+use crate::shares::{Permit, Shares};
+
+/// A request with a longer body, in either direction, is a transfer. A shorter body fits in its connection's buffers.
+const LONGEST_SHORT_BODY: u64 = 256 << 10;
+
+tokio::task_local! {
+    static CURRENT: Requester;
+}
+
+/// The resource that a refused request lacked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exhausted {
+    Connections,
+    SignedChunks,
+}
+
+/// One client request. The default stands for work without a client, which has no share.
+#[derive(Clone, Debug, Default)]
+pub struct Requester(Option<Arc<Mutex<State>>>);
+
+#[derive(Debug, Default)]
+struct State {
+    connections: Option<Arc<Shares>>,
+    admission_wait: Duration,
+    user: Option<Arc<str>>,
+    is_transfer: bool,
+    connection: Option<Permit>,
+    refusal: Option<Exhausted>,
+}
+
+impl Requester {
+    /// A request that a listener with these `connections` has admitted after `admission_wait`.
+    pub fn new(connections: Option<Arc<Shares>>, admission_wait: Duration) -> Self {
+        Self(Some(Arc::new(Mutex::new(State {
+            connections,
+            admission_wait,
+            ..State::default()
+        }))))
+    }
+
+    pub fn current() -> Self {
+        CURRENT.try_with(Self::clone).unwrap_or_default()
+    }
+
+    pub fn scope<F: Future>(self, work: F) -> TaskLocalFuture<Self, F> {
+        CURRENT.scope(self, work)
+    }
+
+    pub fn sync_scope<T>(self, step: impl FnOnce() -> T) -> T {
+        CURRENT.sync_scope(self, step)
+    }
+
+    fn with<T: Default>(&self, access: impl FnOnce(&mut State) -> T) -> T {
+        match &self.0 {
+            Some(state) => access(&mut state.lock()),
+            None => T::default(),
+        }
+    }
+
+    pub fn admission_wait(&self) -> Duration {
+        self.with(|state| state.admission_wait)
+    }
+
+    /// The user must be authenticated, or a client could use up another's share.
+    pub fn set_user(&self, user: Arc<str>) {
+        self.with(|state| state.user = Some(user));
+    }
+
+    pub fn user(&self) -> Option<Arc<str>> {
+        self.with(|state| state.user.clone())
+    }
+
+    /// The user, if the request is a transfer.
+    pub fn transferring_user(&self) -> Option<Arc<str>> {
+        self.with(|state| state.user.clone().filter(|_| state.is_transfer))
+    }
+
+    /// Declares a body whose pace the client sets, and returns whether it may run. A long one takes a connection from
+    /// the user's share, once per request. It never waits, because it would hold the connection meanwhile.
+    #[must_use]
+    pub fn admit_body(&self, length: u64) -> bool {
+        let Some(state) = self.0.as_ref().filter(|_| length > LONGEST_SHORT_BODY) else {
+            return true;
+        };
+        let mut guard = state.lock();
+        let state = &mut *guard;
+        if !state.is_transfer
+            && let Some(connections) = &state.connections
+            && let Some(user) = &state.user
+        {
+            state.connection = connections.try_take_one(user);
+            if state.connection.is_none() {
+                state.refusal = Some(Exhausted::Connections);
+                return false;
+            }
+        }
+        state.is_transfer = true;
+        true
+    }
+
+    /// Records why the request is about to fail, for its response.
+    pub fn refuse(&self, resource: Exhausted) {
+        self.with(|state| state.refusal = Some(resource));
+    }
+
+    pub fn refusal(&self) -> Option<Exhausted> {
+        self.with(|state| state.refusal)
+    }
+
+    /// Returns the connection to the share. Tasks of the request may run on.
+    pub fn finish(&self) {
+        self.with(|state| state.connection = None);
+    }
+}
