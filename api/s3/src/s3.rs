@@ -33,6 +33,7 @@ mod percent;
 mod reply;
 mod request;
 mod service;
+mod shares;
 mod signer;
 mod token;
 mod website;

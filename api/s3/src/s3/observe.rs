@@ -9,11 +9,13 @@ use http::request::Parts;
 use http::{Method, StatusCode};
 use raft_time::Age as _;
 use raft_trace::Span;
+use raft_trace::requester::Requester;
 use raft_trace::timings::{Cause, Timer, Timings};
 
 use super::code::ErrorCode;
 use super::error::S3Error;
 use super::incoming::Progress;
+use super::shares;
 use crate::port::{BucketName, ObjectKey, Operation, RequestId, current};
 
 /// Notified when a request ends. The node turns the record into log lines and metrics.
@@ -28,7 +30,7 @@ pub trait RequestObserver: Send + Sync + 'static {
         self.finished(record);
     }
 
-    /// Called when a request begins. If the result records its waits, also when more is known about it.
+    /// Called when a request begins and when its user is known. If the result records its waits, also in between.
     #[doc(hidden)]
     fn progressed(&self, _record: &RequestRecord, _details: &RequestDetails) -> Timings {
         Timings::default()
@@ -182,6 +184,7 @@ pub(crate) struct Watch {
     details: RequestDetails,
     span: Span,
     timings: Timings,
+    pub(crate) requester: Requester,
     /// Runs from each piece of the response until the connection takes the next.
     client: Timer,
     body: Option<Arc<Progress>>,
@@ -214,6 +217,9 @@ impl Watch {
             duration: Duration::ZERO,
             ending: Ending::Aborted,
         };
+        let requester = parts.extensions.get::<Requester>().cloned();
+        let requester = requester.unwrap_or_else(|| Requester::new(None, Duration::ZERO));
+        let now = raft_time::monotonic();
         Self {
             observer,
             record,
@@ -225,7 +231,8 @@ impl Watch {
             timings: Timings::default(),
             client: Timer::default(),
             body,
-            started: raft_time::monotonic(),
+            started: now.checked_sub(requester.admission_wait()).unwrap_or(now),
+            requester,
             first_byte: None,
         }
     }
@@ -233,6 +240,8 @@ impl Watch {
     /// Starts to record waits, if the observer wants them.
     pub(crate) fn start_timings(&mut self) -> Timings {
         self.timings = self.observer.progressed(&self.record, &self.details);
+        self.timings
+            .add(Cause::Admission, self.requester.admission_wait());
         self.client = self.timings.clone().timer(|| Cause::Client);
         self.timings.clone()
     }
@@ -243,7 +252,18 @@ impl Watch {
         self.timings.clone()
     }
 
-    pub(crate) fn report_progress(&self) {
+    /// Charges the request to the record's user, who has been authenticated. Anonymous clients count as one user.
+    pub(crate) fn admit(&self, parts: &Parts) -> Result<(), S3Error> {
+        self.observer.progressed(&self.record, &self.details);
+        self.requester
+            .set_user(self.record.user.clone().unwrap_or_default());
+        if self.has_body() {
+            shares::admit(&self.requester, shares::declared_length(parts))?;
+        }
+        Ok(())
+    }
+
+    fn report_progress(&self) {
         if self.client.is_recording() {
             self.observer.progressed(&self.record, &self.details);
         }
@@ -299,6 +319,7 @@ impl Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
+        self.requester.finish();
         self.record.bytes_in = self.body.as_ref().map_or(0, |body| body.bytes());
         self.record.duration = self.started.age();
         self.record.first_byte = self.first_byte.unwrap_or(self.record.duration);

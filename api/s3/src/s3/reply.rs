@@ -161,7 +161,13 @@ where
     ) -> Poll<Option<Result<Frame<Bytes>, port::Error>>> {
         let this = self.get_mut();
         let timings = this.watch.as_ref().map(Watch::resume_timings).unwrap_or_default();
-        let (bytes, error) = match ready!(timings.sync_scope(|| this.content.poll_next(context))) {
+        let requester = this
+            .watch
+            .as_ref()
+            .map(|watch| watch.requester.clone())
+            .unwrap_or_default();
+        let next = requester.sync_scope(|| timings.sync_scope(|| this.content.poll_next(context)));
+        let (bytes, error) = match ready!(next) {
             None => {
                 this.end();
                 return Poll::Ready(None);

@@ -34,6 +34,7 @@ use super::request::{
     Headers, Query, Target, bucket_of_host, check_amz_headers, echo_customer_key, guard, host,
     refuse_blocked_key, request_context, route, write_kms,
 };
+use super::shares;
 use super::signer::{refused_session, session_token};
 use super::sts::{self, IamService, TokenService};
 use super::website::{self, WebsiteEndpoint};
@@ -176,11 +177,13 @@ impl<G: ObjectGateway> S3Service<G> {
         let id = named.unwrap_or_else(|| self.inner.ids.next());
         let mut watch = Watch::new(Arc::clone(&self.inner.observer), id, &parts, progress);
         let timings = watch.start_timings();
+        let requester = watch.requester.clone();
         // A panic fails only this request. Its state is discarded and its connection closed.
         let mut extra = HeaderMap::new();
-        let answering =
-            AssertUnwindSafe(timings.scope(self.inner.answer(&parts, body, &mut watch, &mut extra)))
-                .catch_unwind();
+        let answering = AssertUnwindSafe(
+            requester.scope(timings.scope(self.inner.answer(&parts, body, &mut watch, &mut extra))),
+        )
+        .catch_unwind();
         let outcome = match answering.await {
             Ok(outcome) => outcome
                 .map_err(|error| misdirected::explain(&parts, error, self.inner.config.domain.is_some())),
@@ -258,7 +261,7 @@ impl<G: ObjectGateway> Inner<G> {
             }
             (Operation::Preflight, _) => return cors::preflight(parts, extra),
             (Operation::PostObject, Some(bucket)) => {
-                return Box::pin(post_object(self, parts, body, (info, bucket), record)).await;
+                return Box::pin(post_object(self, parts, body, (info, bucket), watch)).await;
             }
             _ => {}
         }
@@ -299,7 +302,7 @@ impl<G: ObjectGateway> Inner<G> {
             record.access_key = Some(Arc::clone(caller.access_key()));
             record.user = Some(Arc::clone(caller.user()));
         }
-        watch.report_progress();
+        watch.admit(parts)?;
         let record = watch.record();
         self.gateway.admit(&caller)?;
         extra.extend(
@@ -481,7 +484,15 @@ pub(super) fn finish<R>(
     host_id: &str,
 ) -> Response<ReplyBody<R>> {
     let id = watch.record().id;
-    let mut framing = if watch.body_ended() {
+    let outcome = match outcome {
+        // A download from blobs was admitted before it was opened. This covers every other source.
+        Ok(reply) => match reply.content {
+            Content::Stream { remaining, .. } => shares::admit(&watch.requester, remaining).map(|()| reply),
+            _ => Ok(reply),
+        },
+        Err(error) => Err(watch.requester.refusal().map_or(error, shares::slow_down)),
+    };
+    let mut framing = if watch.body_ended() && watch.requester.refusal().is_none() {
         Framing::Sound
     } else {
         Framing::Doubtful

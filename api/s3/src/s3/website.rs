@@ -85,6 +85,7 @@ async fn serve<G: ObjectGateway>(
     let (bucket, website) = found.ok_or(ErrorCode::NoSuchWebsiteConfiguration)?;
     watch.record().bucket = Some(bucket.clone());
     watch.record().key = ObjectKey::new(&key).ok();
+    watch.admit(parts)?;
     let documents = gateway.bucket_documents(&view, &bucket).await?;
     cors::add_headers(&documents, parts, operation, extra);
     if operation == Operation::Preflight {

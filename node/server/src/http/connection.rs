@@ -39,7 +39,7 @@ const HTTP2_STREAMS: u32 = 128;
 const HTTP2_WINDOW: u32 = 256 << 10;
 
 /// Unsent bytes that the kernel takes. With its default of megabytes, a socket whose client reads slowly does not become
-/// writable within the write timeout.
+/// writable within the write timeout. Every long download reserves as much of `server.body_memory`.
 const UNSENT_BYTES: u32 = 128 << 10;
 
 /// Interval and timeout of HTTP/2 keep-alive pings.

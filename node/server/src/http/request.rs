@@ -15,8 +15,10 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body::Body;
 use hyper::body::Incoming;
 use raft_trace::Instrument;
+use raft_trace::requester::Requester;
+use raft_trace::shares::Shares;
 use tokio::sync::{OwnedSemaphorePermit, SetOnce};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::activity::Activity;
 use super::date::set_date;
@@ -38,6 +40,8 @@ pub(super) struct Shared<S> {
     pub(super) ids: RequestIds,
     pub(super) start_wait: Duration,
     pub(super) has_tls: bool,
+    /// The connections that long transfers may hold.
+    pub(super) transfers: Arc<Shares>,
 }
 
 /// The other end of a connection.
@@ -114,6 +118,7 @@ pub(super) async fn answer<S: S3Surface>(
     let client = shared.routes.limits().client(peer, request.headers());
     let mut own = shared.routes.answer(&request);
     let mut slot = None;
+    let arrived = Instant::now();
     // Health checks and metrics are never limited.
     if own.is_none() {
         let limits = shared.routes.limits();
@@ -167,6 +172,10 @@ pub(super) async fn answer<S: S3Surface>(
             let path = request.uri().clone();
             request.extensions_mut().insert(id);
             request.extensions_mut().insert(client);
+            // Whole milliseconds, so that a request that was admitted at once reports no wait.
+            let waited = Duration::from_millis(arrived.elapsed().as_millis() as u64);
+            let requester = Requester::new(Some(Arc::clone(&shared.transfers)), waited);
+            request.extensions_mut().insert(requester);
             let connection = shared
                 .routes
                 .limits()

@@ -8,6 +8,7 @@ use api_s3::s3::RequestIds;
 use http::Method;
 use metrics::{Counter, Gauge};
 use node_config::ServerConfig;
+use raft_trace::shares::Shares;
 use tokio::net::TcpStream;
 use tokio::sync::{SetOnce, watch};
 use tokio::task::{JoinError, JoinHandle, JoinSet};
@@ -114,6 +115,7 @@ impl<S: S3Surface> Server<S> {
             ids: RequestIds::new(),
             start_wait: options.start_wait,
             has_tls: tls.is_some(),
+            transfers: Arc::new(Shares::of_connections(options.max_connections)),
         });
         let (count, remaining) = watch::channel(0);
         let accepting = tokio::spawn(

@@ -4,11 +4,20 @@ use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
-use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
+use raft_trace::requester::{Exhausted, Requester};
+use raft_trace::shares::{Permit, Shares};
+use raft_trace::timings::{Cause, wait_for};
+use tokio::time::timeout;
 
 use super::chunked::MAX_SIGNED_CHUNK;
+use crate::port::BodyError;
+
+/// How long an upload waits for the memory of its first chunk before it gets SlowDown. Later chunks wait for their
+/// turn, because a refusal would waste what was sent, and each chunk holds its memory for a limited time.
+const FIRST_WAIT: Duration = Duration::from_secs(5);
 
 /// The memory budget for signed chunks, shared by all bodies.
 ///
@@ -16,22 +25,23 @@ use super::chunked::MAX_SIGNED_CHUNK;
 /// memory while it waits for more, so bodies cannot deadlock.
 #[derive(Debug, Clone)]
 pub(super) struct ChunkMemory {
-    kibibytes: Arc<Semaphore>,
+    kibibytes: Arc<Shares>,
 }
 
 /// Memory taken from the budget, given back when dropped. None for a chunk too small to count.
 #[derive(Debug)]
 pub(super) struct Reserved {
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<Permit>,
 }
 
 /// A pending reservation.
-#[derive(Default)]
 pub(super) struct Reservation {
     waiting: Option<Waiting>,
+    requester: Requester,
+    has_begun: bool,
 }
 
-type Waiting = Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, AcquireError>> + Send>>;
+type Waiting = Pin<Box<dyn Future<Output = Option<Permit>> + Send>>;
 
 /// Chunks up to this many bytes are not counted: a connection's buffers hold as much anyway, and the
 /// usual chunk of 64 KiB then touches no shared counter.
@@ -47,28 +57,54 @@ impl Reserved {
 impl ChunkMemory {
     /// A budget of `bytes` bytes; at least one chunk of the largest size always fits.
     pub(super) fn new(bytes: u64) -> Self {
-        let kibibytes = usize::try_from(bytes.max(MAX_SIGNED_CHUNK) / 1024).unwrap_or(usize::MAX);
         Self {
-            kibibytes: Arc::new(Semaphore::new(kibibytes.min(Semaphore::MAX_PERMITS))),
+            kibibytes: Arc::new(Shares::new(bytes.max(MAX_SIGNED_CHUNK) / 1024)),
         }
     }
 }
 
 impl Reservation {
-    /// Waits in FIFO order until `bytes`, at most [`MAX_SIGNED_CHUNK`], are free.
-    pub(super) fn poll(&mut self, memory: &ChunkMemory, bytes: u64, cx: &mut Context<'_>) -> Poll<Reserved> {
-        if bytes <= UNCOUNTED {
-            return Poll::Ready(Reserved { permit: None });
+    /// For the body of the current request, which another task may read.
+    pub(super) fn for_current_request() -> Self {
+        Self {
+            waiting: None,
+            requester: Requester::current(),
+            has_begun: false,
         }
-        let kibibytes = u32::try_from(bytes.min(MAX_SIGNED_CHUNK).div_ceil(1024)).unwrap_or(u32::MAX);
-        let waiting = self
-            .waiting
-            .get_or_insert_with(|| Box::pin(Arc::clone(&memory.kibibytes).acquire_many_owned(kibibytes)));
-        waiting.as_mut().poll(cx).map(|permit| {
-            self.waiting = None;
-            // The semaphore is never closed.
-            Reserved { permit: permit.ok() }
-        })
+    }
+
+    /// Waits in FIFO order until `bytes`, at most [`MAX_SIGNED_CHUNK`], are free within the user's share.
+    pub(super) fn poll(
+        &mut self,
+        memory: &ChunkMemory,
+        bytes: u64,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Reserved, BodyError>> {
+        if bytes <= UNCOUNTED {
+            return Poll::Ready(Ok(Reserved { permit: None }));
+        }
+        let waiting = self.waiting.get_or_insert_with(|| {
+            let shares = Arc::clone(&memory.kibibytes);
+            let user = self.requester.user();
+            let may_refuse = user.is_some() && !self.has_begun;
+            Box::pin(async move {
+                let _timer = wait_for(Cause::Memory);
+                let taking = shares.take(user.as_ref(), bytes.min(MAX_SIGNED_CHUNK).div_ceil(1024));
+                if may_refuse {
+                    timeout(FIRST_WAIT, taking).await.ok()
+                } else {
+                    Some(taking.await)
+                }
+            })
+        });
+        let permit = ready!(waiting.as_mut().poll(cx));
+        self.waiting = None;
+        self.has_begun = true;
+        if permit.is_none() {
+            self.requester.refuse(Exhausted::SignedChunks);
+            return Poll::Ready(Err(BodyError::TimedOut));
+        }
+        Poll::Ready(Ok(Reserved { permit }))
     }
 }
 
@@ -77,5 +113,29 @@ impl fmt::Debug for Reservation {
         f.debug_struct("Reservation")
             .field("waiting", &self.waiting.is_some())
             .finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use super::*;
+
+    async fn reserve(memory: &ChunkMemory, user: &str) -> Result<Reserved, Option<Exhausted>> {
+        let requester = Requester::new(None, Duration::ZERO);
+        requester.set_user(user.into());
+        let mut reservation = requester.clone().sync_scope(Reservation::for_current_request);
+        let reserved = poll_fn(|cx| reservation.poll(memory, MAX_SIGNED_CHUNK, cx)).await;
+        reserved.map_err(|_| requester.refusal())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_chunks_leave_memory_to_other_users() {
+        let memory = ChunkMemory::new(2 * MAX_SIGNED_CHUNK);
+        let _stalled = reserve(&memory, "ann").await.unwrap();
+        let (own, other) = tokio::join!(reserve(&memory, "ann"), reserve(&memory, "bob"));
+        assert_eq!(own.unwrap_err(), Some(Exhausted::SignedChunks));
+        assert!(other.unwrap().counts());
     }
 }

@@ -48,6 +48,9 @@ enum Summing {
 /// Payloads up to this size are hashed inline. MD5 takes at most 200 µs, less than the wait for a busy pool thread.
 const INLINE: u64 = 128 * 1024;
 
+/// Without read-ahead, pieces up to this size are hashed inline, which costs about as much as two thread handoffs.
+const INLINE_PIECE: usize = 64 * 1024;
+
 impl Digesting {
     /// Prepares for a payload of `length` bytes.
     pub(super) fn new(length: u64, sha256: Needed, checksum: Option<ChecksumAlgorithm>) -> Self {
@@ -90,8 +93,13 @@ impl Digesting {
         if let Some(Summing::Crc(_, crc)) = &mut self.checksum {
             crc.update(piece);
         }
+        let prefers_inline = !self.reads_ahead && piece.len() <= INLINE_PIECE;
         for hashing in self.hashings() {
-            hashing.add(piece, pool);
+            let is_hashed =
+                prefers_inline && matches!(hashing, Hashing::Beside(lane) if lane.try_hash_inline(piece));
+            if !is_hashed {
+                hashing.add(piece, pool);
+            }
         }
     }
 

@@ -76,6 +76,17 @@ impl Lane {
         }
     }
 
+    /// Hashes a piece on the calling thread, unless earlier pieces are outstanding. Returns whether it did.
+    pub(super) fn try_hash_inline(&self, piece: &Bytes) -> bool {
+        let mut state = self.0.state.lock();
+        let is_idle = !state.is_at_work && state.waiting.is_empty();
+        let Some(engine) = state.engine.as_mut().filter(|_| is_idle) else {
+            return false;
+        };
+        engine.update(piece);
+        true
+    }
+
     /// Waits until another piece may be added.
     pub(super) fn poll_ready(&mut self, pool: &HashPool, cx: &mut Context<'_>) -> Poll<Result<(), Lost>> {
         let mut state = self.0.state.lock();

@@ -151,7 +151,7 @@ impl BodyResources {
             source: Source::new(body, sent, self.idle_timeout),
             input: Bytes::new(),
             decoder,
-            reservation: Reservation::default(),
+            reservation: Reservation::for_current_request(),
             chunk_due: None,
             resources: self.clone(),
             expected: Expected {
@@ -205,7 +205,7 @@ where
                     return Poll::Ready(Ok(Some(piece)));
                 }
                 Step::Reserve(bytes) => {
-                    let reserved = ready!(self.reservation.poll(&self.resources.memory, bytes, cx));
+                    let reserved = ready!(self.reservation.poll(&self.resources.memory, bytes, cx))?;
                     self.chunk_due = reserved.counts().then(|| Instant::now() + LONGEST_CHUNK);
                     if let Decoder::Chunked(decoder) = &mut self.decoder {
                         decoder.grant(reserved);

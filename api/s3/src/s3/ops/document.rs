@@ -5,7 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::request::Parts;
 use http_body::Body;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use raft_trace::requester::Requester;
+use raft_trace::shares::{Permit, Shares};
+use raft_trace::timings::{Cause, wait_for};
 use tokio::time::timeout;
 
 use crate::port::{BodyError, ObjectGateway, VerifiedBody as _};
@@ -47,29 +49,25 @@ const LONGEST: Duration = Duration::from_secs(120);
 /// The memory that all documents together may take.
 #[derive(Debug)]
 pub(crate) struct DocumentMemory {
-    /// One permit per KiB.
-    kibibytes: Semaphore,
-    all: u32,
+    kibibytes: Shares,
 }
 
 impl DocumentMemory {
     /// A budget of `bytes`. A document larger than the budget waits for the whole budget.
     pub(crate) fn new(bytes: usize) -> Self {
-        let all = u32::try_from(bytes / 1024).unwrap_or(u32::MAX).max(1);
         Self {
-            kibibytes: Semaphore::new(usize::try_from(all).unwrap_or(Semaphore::MAX_PERMITS)),
-            all,
+            kibibytes: Shares::new(bytes as u64 / 1024),
         }
     }
 
-    /// Reserves memory for a document, in FIFO order.
-    pub(super) async fn reserve(&self, bytes: u64) -> Result<Option<SemaphorePermit<'_>>, S3Error> {
+    /// Reserves memory for a document, within its user's share.
+    pub(super) async fn reserve(&self, bytes: u64) -> Option<Permit> {
         if bytes <= UNCOUNTED {
-            return Ok(None);
+            return None;
         }
-        let kibibytes = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX);
-        let permits = self.kibibytes.acquire_many(kibibytes.min(self.all)).await;
-        permits.map(Some).map_err(|_| ErrorCode::InternalError.into())
+        let _timer = wait_for(Cause::Memory);
+        let user = Requester::current().user();
+        Some(self.kibibytes.take(user.as_ref(), bytes.div_ceil(1024)).await)
     }
 }
 
@@ -94,7 +92,7 @@ where
         Integrity::None
     };
     // Wait for memory before reading the first byte.
-    let _room = service.documents.reserve(spec.length()).await?;
+    let _room = service.documents.reserve(spec.length()).await;
     let length = spec.length();
     let mut body = service.bodies.open(spec, body);
     let reading = async {

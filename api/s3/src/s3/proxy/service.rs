@@ -10,6 +10,7 @@ use http::header::{CONTENT_LENGTH, VARY};
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
 use raft_trace::span;
+use raft_trace::timings::Cause;
 
 use super::{Forward, Provider, Users, access, listing, location, upload};
 use crate::port::{self, Credential, RequestId};
@@ -120,7 +121,11 @@ impl ProxyService {
             .copied()
             .unwrap_or_else(|| self.ids.next());
         let mut watch = Watch::new(Arc::clone(&self.observer), id, &parts, progress);
-        let outcome = self.answer(&parts, body, watch.record()).await;
+        let timings = watch.start_timings();
+        let requester = watch.requester.clone();
+        let outcome = requester
+            .scope(timings.scope(self.answer(&parts, body, &mut watch)))
+            .await;
         finish(&parts, outcome, watch, &self.config.host_id)
     }
 
@@ -128,13 +133,14 @@ impl ProxyService {
         &self,
         parts: &Parts,
         body: Tracked<B>,
-        record: &mut RequestRecord,
+        watch: &mut Watch,
     ) -> Result<Reply<Pieces>, S3Error>
     where
         B: http_body::Body<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
         guard(parts)?;
+        let record = watch.record();
         let target = Target::parse(parts.uri.path(), host(parts)?, self.config.domain.as_deref())?;
         target.bucket().map_or(Ok(()), access::refuse_alias)?;
         (record.bucket, record.key) = (target.bucket().cloned(), target.key().cloned());
@@ -159,6 +165,7 @@ impl ProxyService {
         }
         let (credential, mode) =
             span!("authenticate").in_scope(|| self.authenticate(parts, &target, &query, record))?;
+        watch.admit(parts)?;
         let may_use = |bucket: &str| {
             self.passes(bucket)
                 && credential
@@ -182,7 +189,12 @@ impl ProxyService {
         let failure = Arc::<OnceLock<_>>::default();
         self.attach_body(parts, Payload { body, mode }, &mut request, Arc::clone(&failure))
             .await?;
+        let timer = watch
+            .resume_timings()
+            .timer(|| Cause::Backend("(pass-through)".to_owned()));
+        timer.set_running(true);
         let response = self.provider.send(request).await;
+        drop(timer);
         if let Some(error) = failure.get() {
             return Err((*error).into());
         }

@@ -389,3 +389,21 @@ async fn a_body_outlives_the_resources_it_came_from() {
     while body.next().await.unwrap().is_some() {}
     assert!(body.finish().await.is_ok());
 }
+
+#[tokio::test]
+async fn a_slow_upload_does_not_wait_for_the_hash_pool() {
+    let data: Vec<u8> = (0..400_000_u32).map(|number| (number % 251) as u8).collect();
+    let upload = Upload::whole(&crate::auth_signer::sha256_hex(&data), data.len());
+    let mut body = resources().open(upload.object().0, Script::of(data.chunks(16_000)));
+    body.allow_read_ahead(false);
+    for _ in 0..10 {
+        assert!(matches!(body.next().now_or_never(), Some(Ok(Some(_)))));
+    }
+    // Pieces stay in order while the pool and this thread take turns.
+    let mut reads_ahead = false;
+    while body.next().await.unwrap().is_some() {
+        reads_ahead = !reads_ahead;
+        body.allow_read_ahead(reads_ahead);
+    }
+    assert_eq!(body.finish().await.unwrap().length, 400_000);
+}

@@ -33,7 +33,7 @@ use crate::s3::body::{BodyKind, BodySpec};
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 use crate::s3::incoming::Tracked;
-use crate::s3::observe::RequestRecord;
+use crate::s3::observe::{RequestRecord, Watch};
 use crate::s3::percent::encode_for_listing;
 use crate::s3::reply::Reply;
 use crate::s3::request::{
@@ -61,7 +61,7 @@ pub(crate) async fn post_object<G, B>(
     parts: &Parts,
     body: Tracked<B>,
     (info, bucket): (RequestInfo, &BucketName),
-    record: &mut RequestRecord,
+    watch: &mut Watch,
 ) -> Result<Reply<G::ReadBody>, S3Error>
 where
     G: ObjectGateway,
@@ -88,9 +88,11 @@ where
         S3Error::invalid_argument("key", "", "The form needs a field named key before the file.")
     })?;
     let key = ObjectKey::new(key).map_err(|_| ErrorCode::KeyTooLong)?;
+    let record = watch.record();
     record.key = Some(key.clone());
     let mut client = Client::of(&parts.headers, &parts.extensions);
     let (caller, sizes) = authenticate(service, &info, &fields, &mut client, record).await?;
+    watch.admit(parts)?;
 
     let map = as_headers(&fields)?;
     let query = Query::parse(None)?;
@@ -127,7 +129,7 @@ where
     let memory = tokio::time::timeout(MEMORY_WAIT, service.forms.reserve(length.min(PART as u64))).await;
     let _memory = memory.map_err(|_| Error::SlowDown {
         retry_after: Duration::from_secs(1),
-    })??;
+    })?;
 
     let request = PutObject {
         bucket: bucket.clone(),
