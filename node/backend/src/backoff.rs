@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft_time::ExponentialBackoff;
+use raft_trace::timings::{Cause, wait_for};
 use raft_types::BackendName;
 use tokio::time::{Instant, sleep};
 
@@ -65,9 +66,13 @@ impl<B: Backend> Backoff<B> {
             return Err(error.with_source("the provider has asked for a pause").unsent());
         }
         if !wait.is_zero() {
+            let _timer = wait_for(Cause::Queue(self.name().to_string()));
             sleep(wait).await;
         }
         let result = request.await;
+        if result.as_ref().is_err_and(Error::is_from_local_queue) {
+            return result;
+        }
         let (mut pause, now) = (self.pause.lock(), Instant::now());
         match result.as_ref().map_err(Error::kind) {
             Ok(_) => pause.streak = 0,

@@ -24,6 +24,7 @@ use crate::download::{Download, ReadBody};
 use crate::error::{Class, Error, ErrorKind, Operation, Result};
 use crate::findings::Findings;
 use crate::key::{BackendKey, KeyPrefix};
+use crate::limit::response_time;
 use crate::listing::{ListRequest, Listing, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 
@@ -91,7 +92,7 @@ fn note_error(circuit: &Circuit, error: &Error) {
         (error.kind(), error.operation()),
         (ErrorKind::Denied, Operation::Get)
     );
-    if error.class() == Class::Retry || is_locked_out {
+    if (error.class() == Class::Retry && !error.is_from_local_queue()) || is_locked_out {
         circuit.failed();
     } else {
         note_denial(circuit, error);
@@ -120,10 +121,9 @@ impl<B: Backend> Backend for Breaker<B> {
 
     fn get<'a>(&'a self, key: &'a BackendKey, options: GetOptions) -> Reply<'a, Download> {
         Box::pin(async move {
-            let began = Instant::now();
-            let download = self.inner.get(key, options).await;
+            let (download, time) = response_time(self.inner.get(key, options)).await;
             let Download { head, body } = download.inspect_err(|error| note_error(&self.circuit, error))?;
-            self.circuit.answered_after(began.elapsed());
+            self.circuit.answered_after(time);
             Ok(Download {
                 head,
                 body: self.watch(body),

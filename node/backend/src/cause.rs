@@ -17,3 +17,10 @@ pub enum Refusal {
 #[derive(Debug, thiserror::Error)]
 #[error("no progress for {0:?}")]
 pub(crate) struct Stalled(pub(crate) Duration);
+
+/// The cause of a request that never left this node's queue.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "too many requests are queued for this backend on this node; raise its max_connections, or run fewer transfers"
+)]
+pub(crate) struct Queued;

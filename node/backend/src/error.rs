@@ -9,7 +9,7 @@ use std::time::Duration;
 use raft_types::BackendName;
 
 use crate::body::BodyError;
-use crate::cause::{Refusal, Stalled};
+use crate::cause::{Queued, Refusal, Stalled};
 use crate::key::BackendKey;
 
 /// The result of a backend call.
@@ -205,9 +205,18 @@ impl Error {
         matches!(self.budget_refusal(), Some(Refusal::Spent(_)))
     }
 
+    /// Whether the request failed in this node's queue, which says nothing about the backend.
+    #[doc(hidden)]
+    pub fn is_from_local_queue(&self) -> bool {
+        self.source().is_some_and(|cause| cause.is::<Queued>())
+    }
+
     /// Whether the same request is worth repeating at once. A timeout is not: the caller has waited long enough.
     pub fn is_transient(&self) -> bool {
-        self.class() == Class::Retry && !self.source().is_some_and(|cause| cause.is::<Stalled>())
+        self.class() == Class::Retry
+            && !self
+                .source()
+                .is_some_and(|cause| cause.is::<Stalled>() || cause.is::<Queued>())
     }
 
     /// The retry delay that the backend requested, if any.

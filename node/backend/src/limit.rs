@@ -1,24 +1,37 @@
 //! Concurrency limit decorator: bounds the number of requests in flight to a backend.
 
+mod queue_time;
+#[cfg(test)]
+mod tests;
+
 use std::num::NonZeroUsize;
 use std::panic::RefUnwindSafe;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
 use parking_lot::Mutex;
+use raft_trace::requester::Requester;
+use raft_trace::shares::{Permit, Shares};
+use raft_trace::timings::{Cause, wait_for};
 use raft_types::BackendName;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+#[doc(hidden)]
+pub use queue_time::{QueueFlag, response_time};
 
 use crate::body::Body;
 use crate::capabilities::Capabilities;
+use crate::cause::Queued;
 use crate::download::{ByteStream, Download};
 use crate::error::{Error, ErrorKind, Operation, Result};
 use crate::findings::Findings;
-use crate::key::{BackendKey, KeyPrefix};
+use crate::key::{BackendKey, KeyKind, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
 use crate::port::{Backend, GetOptions, Head, PutOptions, Reply, Stored};
 
@@ -43,10 +56,14 @@ pub async fn preemptible<F: Future>(work: F) -> Option<F::Output> {
 /// Limits the number of concurrent and queued requests. Excess requests fail immediately with
 /// [`Throttled`](ErrorKind::Throttled), so that a slow backend cannot tie up all of the node's requests. A get holds
 /// its slot until its body ends or is dropped.
+///
+/// A client sets the pace of a long transfer, so one user's transfers get only a share of the slots.
 #[derive(Debug)]
 pub struct Limit<B> {
     inner: B,
     slots: Arc<Semaphore>,
+    transfers: Shares,
+    longest_wait: Option<Duration>,
     waiting: AtomicUsize,
     max_waiting: usize,
     /// The signals of the [`preemptible`] work that has taken slots.
@@ -68,7 +85,12 @@ pub struct LimitOptions {
 /// A stream that holds a slot until it ends.
 struct Holding {
     stream: ByteStream,
-    slot: Option<OwnedSemaphorePermit>,
+    slot: Option<Slot>,
+}
+
+struct Slot {
+    _share: Option<Permit>,
+    _slot: OwnedSemaphorePermit,
 }
 
 /// A guard that counts one queued request.
@@ -86,10 +108,20 @@ impl<B: Backend> Limit<B> {
         Self {
             inner,
             slots,
+            transfers: Shares::of_connections(options.concurrent.get()),
+            longest_wait: None,
             waiting: AtomicUsize::new(0),
             max_waiting: options.waiting,
             preemptible: Mutex::default(),
         }
+    }
+
+    /// Limits the wait for a slot, so that two bodies that each wait for the other's slot fail instead of hanging.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_longest_wait(mut self, limit: Duration) -> Self {
+        self.longest_wait = Some(limit);
+        self
     }
 
     /// The inner backend.
@@ -97,16 +129,16 @@ impl<B: Backend> Limit<B> {
         &self.inner
     }
 
-    async fn slot(&self, operation: Operation) -> Result<OwnedSemaphorePermit> {
+    async fn slot(&self, operation: Operation, user: Option<Arc<str>>) -> Result<Slot> {
         if let Ok(signal) = PREEMPT.try_with(Arc::clone) {
-            if let Some(slot) = self.spare_slot(&signal) {
+            if let Some(slot) = self.spare_slot(&signal, user.as_ref()) {
                 return Ok(slot);
             }
             // An error would count against the backend's health.
             signal.notify_one();
             return std::future::pending().await;
         }
-        if let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() {
+        if let Some(slot) = self.free_slot(user.as_ref()) {
             return Ok(slot);
         }
         let waiting = Waiting(&self.waiting);
@@ -114,20 +146,46 @@ impl<B: Backend> Limit<B> {
             return Err(self.too_many(operation));
         }
         self.preempt();
-        // The semaphore is never closed; if it were, nothing could get through it any more.
-        Arc::clone(&self.slots)
-            .acquire_owned()
-            .await
-            .map_err(|_| self.too_many(operation))
+        let _timer = wait_for(Cause::Queue(self.inner.name().to_string()));
+        let began = queue_time::begin_wait();
+        let next = self.next_slot(user.as_ref());
+        let slot = match self.longest_wait {
+            Some(limit) => timeout(limit, next).await.ok().flatten(),
+            None => next.await,
+        };
+        queue_time::add_wait(began.elapsed());
+        slot.ok_or_else(|| self.too_many(operation))
     }
 
-    fn spare_slot(&self, signal: &Arc<Notify>) -> Option<OwnedSemaphorePermit> {
+    async fn next_slot(&self, user: Option<&Arc<str>>) -> Option<Slot> {
+        let share = match user {
+            Some(user) => Some(self.transfers.take(Some(user), 1).await),
+            None => None,
+        };
+        Some(Slot {
+            _share: share,
+            _slot: Arc::clone(&self.slots).acquire_owned().await.ok()?,
+        })
+    }
+
+    fn free_slot(&self, user: Option<&Arc<str>>) -> Option<Slot> {
+        let share = match user {
+            Some(user) => Some(self.transfers.try_take_one(user)?),
+            None => None,
+        };
+        Some(Slot {
+            _share: share,
+            _slot: Arc::clone(&self.slots).try_acquire_owned().ok()?,
+        })
+    }
+
+    fn spare_slot(&self, signal: &Arc<Notify>, user: Option<&Arc<str>>) -> Option<Slot> {
         // Under the lock, either this sees a waiter, or the waiter sees the signal.
         let mut signals = self.preemptible.lock();
         if self.waiting.load(Ordering::Relaxed) > 0 {
             return None;
         }
-        let slot = Arc::clone(&self.slots).try_acquire_owned().ok()?;
+        let slot = self.free_slot(user)?;
         signals.retain(|other| other.strong_count() > 0);
         signals.push(Arc::downgrade(signal));
         Some(slot)
@@ -146,9 +204,15 @@ impl<B: Backend> Limit<B> {
             operation,
             self.inner.name(),
         )
-        .with_source("too many requests are queued for this backend on this node")
+        .with_source(Queued)
         .unsent()
     }
+}
+
+/// The user whose share a get or put takes. System objects take none, because other users may wait for them.
+fn charged_user(key: &BackendKey) -> Option<Arc<str>> {
+    let user = Requester::current().transferring_user();
+    user.filter(|_| key.kind() == KeyKind::Attempt)
 }
 
 impl Drop for Waiting<'_> {
@@ -181,7 +245,7 @@ impl<B: Backend> Backend for Limit<B> {
     fn put<'a>(&'a self, key: &'a BackendKey, body: Body, options: PutOptions) -> Reply<'a, Stored> {
         Box::pin(async move {
             let _slot = self
-                .slot(Operation::Put)
+                .slot(Operation::Put, charged_user(key))
                 .await
                 .map_err(|error| error.with_key(key))?;
             self.inner.put(key, body, options).await
@@ -191,7 +255,7 @@ impl<B: Backend> Backend for Limit<B> {
     fn get<'a>(&'a self, key: &'a BackendKey, options: GetOptions) -> Reply<'a, Download> {
         Box::pin(async move {
             let slot = self
-                .slot(Operation::Get)
+                .slot(Operation::Get, charged_user(key))
                 .await
                 .map_err(|error| error.with_key(key))?;
             let Download { head, body } = self.inner.get(key, options).await?;
@@ -208,7 +272,7 @@ impl<B: Backend> Backend for Limit<B> {
     fn head<'a>(&'a self, key: &'a BackendKey) -> Reply<'a, Head> {
         Box::pin(async move {
             let _slot = self
-                .slot(Operation::Head)
+                .slot(Operation::Head, None)
                 .await
                 .map_err(|error| error.with_key(key))?;
             self.inner.head(key).await
@@ -217,14 +281,14 @@ impl<B: Backend> Backend for Limit<B> {
 
     fn delete<'a>(&'a self, targets: &'a [Target]) -> Reply<'a, Vec<Result<()>>> {
         Box::pin(async move {
-            let _slot = self.slot(Operation::Delete).await?;
+            let _slot = self.slot(Operation::Delete, None).await?;
             self.inner.delete(targets).await
         })
     }
 
     fn list<'a>(&'a self, request: &'a ListRequest) -> Reply<'a, Page> {
         Box::pin(async move {
-            let _slot = self.slot(Operation::List).await?;
+            let _slot = self.slot(Operation::List, None).await?;
             self.inner.list(request).await
         })
     }
@@ -235,7 +299,7 @@ impl<B: Backend> Backend for Limit<B> {
 
     fn tidy<'a>(&'a self, prefix: &'a KeyPrefix) -> Reply<'a, ()> {
         Box::pin(async move {
-            let _slot = self.slot(Operation::Tidy).await?;
+            let _slot = self.slot(Operation::Tidy, None).await?;
             self.inner.tidy(prefix).await
         })
     }

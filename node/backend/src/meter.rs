@@ -43,6 +43,7 @@ pub fn housekeeping<F: Future>(work: F) -> impl Future<Output = F::Output> {
 /// Charges and times `work` like the calling task, also if it is spawned.
 pub fn charged_as_caller<F: Future>(work: F) -> impl Future<Output = F::Output> {
     let work = raft_trace::timings::Timings::current().scope(work);
+    let work = raft_trace::requester::Requester::current().scope(work);
     if HOUSEKEEPING.try_with(|()| ()).is_ok() {
         Either::Left(housekeeping(work))
     } else {

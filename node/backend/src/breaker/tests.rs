@@ -235,3 +235,15 @@ async fn a_break_counts_after_a_pause_of_the_backend_and_not_after_one_of_the_re
         assert_eq!(watched.reads(), outlook);
     }
 }
+
+#[tokio::test]
+async fn a_local_queue_does_not_open_the_circuit() {
+    let watched = Watched::new();
+    let kind = ErrorKind::Throttled { retry_after: None };
+    let error = Error::new(kind, Operation::Get, watched.backend.name()).with_source(crate::cause::Queued);
+    let before = watched.reads();
+    for _ in 0..SETTINGS.failure_threshold {
+        note_error(&watched.circuit, &error);
+    }
+    assert_eq!(watched.reads(), before);
+}

@@ -298,20 +298,15 @@ async fn open_bucket(
         source,
     })?;
     let bucket = bucket.with_meter(meter).with_class(access.class_of(name));
-    // Inside the timeout, so that two bodies that each wait for the other's connection fail instead of hanging.
-    let adapter = match access.secrets.max_connections(name) {
-        Some(concurrent) => decorated(
-            Limit::new(
-                bucket,
-                LimitOptions {
-                    concurrent,
-                    waiting: MAX_WAITING,
-                },
-            ),
-            limit,
-        ),
-        None => decorated(bucket, limit),
-    };
+    let mut adapter = decorated(bucket, limit);
+    // The queue is outside the timeout and the metrics, which judge the provider.
+    if let Some(concurrent) = access.secrets.max_connections(name) {
+        let options = LimitOptions {
+            concurrent,
+            waiting: MAX_WAITING,
+        };
+        adapter = Arc::new(Limit::new(adapter, options).with_longest_wait(limit));
+    }
     Ok(Arc::new(Backoff::new(adapter)))
 }
 
