@@ -414,6 +414,7 @@ impl RequestView {
             let answer = query(&view, &context);
             answer.map(|answer| (context, answer))
         });
+        let _timer = wait_for(Cause::Metadata);
         match timeout(LONGEST_QUERY, answered).await {
             Ok(Ok(answer)) => answer,
             // The thread panicked, or the process is going down.

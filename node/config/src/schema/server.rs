@@ -43,8 +43,8 @@ section! {
         /// The default shrinks with less than 512 MiB of memory.
         pub max_connections: usize = key(Form::Count(1, 1_000_000)).default("4096").local();
         /// Memory budget for all request and response bodies in flight. When it is exhausted, requests wait and
-        /// fail with 503 SlowDown after 5 s. One user can take at most three quarters of it. A slow upload to disks
-        /// takes 384 KiB, a slow download 128 KiB, and other bodies up to about 4 MiB. Defaults to half of the machine's
+        /// fail with 503 SlowDown after 5 s. One user must leave a quarter of it, up to 128 MiB. A slow upload to disks
+        /// takes 384 KiB, a slow download 256 KiB, and other bodies up to about 4 MiB. Defaults to half of the machine's
         /// or cgroup's memory, between 256 MiB and 1 GiB, and to 256 MiB if all buckets are passed through.
         /// The default shrinks with less than 512 MiB of memory.
         body_memory: Option<u64> = key(Form::Size(16 << 20, 1 << 40)).local();

@@ -9,6 +9,7 @@ use node_crypto::keys::{ContentsError as InvalidContents, Keyring, KeyringConten
 use node_crypto::{DomainId, Encryption, EncryptionDisabled, KeyId, KeyRef, MasterVersion, NoEntropy};
 use raft::{ExecuteError, StatePosition};
 use raft_machine::queries;
+use raft_trace::timings::{Cause, wait_for};
 use raft_types::commands::{ActivateKey, ProveKey, PutBucketKey};
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::keys::Table;
@@ -315,6 +316,7 @@ impl BucketKeys {
         // Use a separate task, so that a client disconnect cannot interrupt key creation.
         let keys = Arc::clone(self);
         let making = tokio::spawn(async move { keys.keyring_with_active(bucket).await });
+        let _timer = wait_for(Cause::Keys);
         let keyring = making.await.unwrap_or(Err(KeysError::Ended))?;
         Ok(Encryption::Enabled(keyring))
     }

@@ -179,6 +179,9 @@ pub(crate) fn read_failed(error: &ReadError) -> Error {
     if matches!(error, ReadError::Replicas { last: Some(last), .. } if last.is_over_budget()) {
         return over_budget("GetObject", "read", Error::BudgetSpent);
     }
+    if matches!(error, ReadError::Replicas { last: Some(last), .. } if last.is_local_overload()) {
+        return super::memory::SLOW_DOWN;
+    }
     tracing::error!(
         error = error as &dyn std::error::Error,
         "an object could not be read"

@@ -8,16 +8,21 @@ use api_s3::port::Error;
 use bytes::Bytes;
 use node_backend::{BodyMemory, Taken};
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
-use crate::replicas::Loan;
+use crate::replicas::{Loan, MemoryShare};
 
 /// How long a request waits for memory before it gets SlowDown: long enough for a burst of short requests to finish,
 /// short enough not to keep a client waiting in vain.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
-/// The retry delay sent with SlowDown.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// The response to a request that finds a resource of this node exhausted.
+pub(super) const SLOW_DOWN: Error = Error::SlowDown {
+    retry_after: Duration::from_secs(1),
+};
+
+/// The most that one user must leave to the others: the floors of 512 downloads.
+const MOST_LEFT_TO_OTHERS: u64 = 128 << 20;
 
 /// A piece up to this many bytes that is on its way to its client is not counted any more: the connection
 /// that carries it has as much in buffers of its own.
@@ -45,10 +50,8 @@ pub struct BodyBudget {
 pub struct UserBudget {
     /// Whether the caller has reserved what [`take`](Self::take) would wait for. Spare memory is still counted.
     pub(super) is_prepaid: bool,
-    memory: BodyMemory,
+    pub(super) share: MemoryShare,
     loans: BodyMemory,
-    last_refusal: Arc<Mutex<Option<Instant>>>,
-    wait: Duration,
 }
 
 impl BodyBudget {
@@ -70,7 +73,7 @@ impl BodyBudget {
         (refused.elapsed() < REPORTED_FOR).then(|| {
             format!(
                 "requests got SlowDown in the last minute because server.body_memory ({mebibytes} MiB), or one user's \
-                 three quarters of it, was in use; raise it or add a node"
+                 share of it, was in use; raise it or add a node"
             )
         })
     }
@@ -84,14 +87,14 @@ impl BodyBudget {
     /// Takes `bytes` for a user only if half of the whole budget stays free.
     pub(super) fn take_spare(&self, user: &Arc<str>, bytes: u64) -> Option<Taken> {
         let is_spare = self.memory.in_use() + bytes <= self.memory.size() / 2;
-        is_spare.then(|| self.of(user).memory.try_take(bytes))?
+        is_spare.then(|| self.of(user).share.memory.try_take(bytes))?
     }
 
     /// Takes `bytes` for a user only if a third of the whole budget stays free. That is less than
     /// [`take_spare`](Self::take_spare) leaves, so replay buffers alone do not prevent compression.
     pub(super) fn take_for_compression(&self, user: &Arc<str>, bytes: u64) -> Option<Taken> {
         let is_free = self.memory.in_use() + bytes <= self.memory.size() / 3 * 2;
-        is_free.then(|| self.of(user).memory.try_take(bytes))?
+        is_free.then(|| self.of(user).share.memory.try_take(bytes))?
     }
 
     /// What a user may have of it.
@@ -107,10 +110,12 @@ impl BodyBudget {
         };
         UserBudget {
             is_prepaid: false,
-            memory,
+            share: MemoryShare {
+                memory,
+                last_refusal: Arc::clone(&self.last_refusal),
+                wait: self.wait,
+            },
             loans: self.loans.clone(),
-            last_refusal: Arc::clone(&self.last_refusal),
-            wait: self.wait,
         }
     }
 
@@ -120,21 +125,22 @@ impl BodyBudget {
     }
 }
 
-/// One user's limit: three quarters of the budget. A lone user loses little, and a user with stalled uploads or
+/// One user's limit: three quarters of the budget or more. A lone user loses little, and a user with stalled uploads or
 /// downloads cannot starve the others.
 fn share_of(all: u64) -> u64 {
-    all - all / 4
+    all - (all / 4).min(MOST_LEFT_TO_OTHERS)
 }
 
 impl UserBudget {
     /// A loan of `bytes` for a body that has its floor.
     pub(super) fn loan(&self, bytes: u64) -> Loan {
-        Loan::new(self.loans.clone(), self.memory.clone(), bytes)
+        Loan::new(self.loans.clone(), self.share.memory.clone(), bytes)
     }
 
     /// Takes `bytes` only if half of this share stays free.
     pub(super) fn take_spare(&self, bytes: u64) -> Option<Taken> {
-        (self.memory.in_use() + bytes <= self.memory.size() / 2).then(|| self.memory.try_take(bytes))?
+        let memory = &self.share.memory;
+        (memory.in_use() + bytes <= memory.size() / 2).then(|| memory.try_take(bytes))?
     }
 
     /// Takes so many bytes.
@@ -143,17 +149,7 @@ impl UserBudget {
     /// [`Error::SlowDown`] when they are held for too long by others, or by other requests of this user.
     pub(super) async fn take(&self, bytes: u64) -> Result<Taken, Error> {
         let bytes = if self.is_prepaid { 0 } else { bytes };
-        if let Some(taken) = self.memory.try_take(bytes) {
-            return Ok(taken);
-        }
-        let _timer = raft_trace::timings::wait_for(raft_trace::timings::Cause::Memory);
-        timeout(self.wait, self.memory.take(bytes)).await.map_err(|_| {
-            *self.last_refusal.lock() = Some(Instant::now());
-            tracing::debug!(bytes, "request rejected: the body memory budget is exhausted");
-            Error::SlowDown {
-                retry_after: RETRY_AFTER,
-            }
-        })
+        self.share.take(bytes).await.ok_or(SLOW_DOWN)
     }
 }
 

@@ -97,7 +97,7 @@ async fn run_on(mut put: PutTask, metadata: &Metadata) -> bool {
         Ok(ended) => ended,
         Err(_) => {
             // No client waits for these puts, so only the circuit breaker keeps them from piling up on a hung backend.
-            put.backend.circuit.write_failed();
+            put.note_overdue();
             put.await
         }
     };

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use node_backend::limit::response_time;
 use node_backend::port::Confirmation;
 use node_backend::{BackendKey, Body, Error, ErrorKind, KeyError, Operation, PutOptions, Stored};
 use raft::ExecuteError;
@@ -9,7 +10,6 @@ use raft_types::checksum::Crc64;
 use raft_types::commands::{AddReplica, NewReplica};
 use raft_types::current::{Command, Outcome};
 use raft_types::{AttemptAddress, BlobAttempt, BlobId, PhysicalKey};
-use tokio::time::Instant;
 
 use super::attached::AttachedBackend;
 use super::commit::commit;
@@ -137,8 +137,8 @@ impl Destination {
             checksum: checksum.get().copied(),
             ..PutOptions::default()
         };
-        let began = (body.is_in_memory() && body.length() <= LARGEST_TIMED_WRITE).then(Instant::now);
-        let answer = self.backend.backend.put(&self.key, body, options).await;
+        let is_timed = body.is_in_memory() && body.length() <= LARGEST_TIMED_WRITE;
+        let (answer, time) = response_time(self.backend.backend.put(&self.key, body, options)).await;
         let stored = match answer {
             Ok(stored) => stored,
             Err(cause) => {
@@ -155,8 +155,8 @@ impl Destination {
         self.backend.circuit.write_succeeded();
         self.backend.retries.deposit();
         self.backend.provider.lock().forget_refusals();
-        if let Some(began) = began {
-            self.backend.provider.lock().time_write(began.elapsed());
+        if is_timed {
+            self.backend.provider.lock().time_write(time);
         }
         let BlobAttempt {
             blob,
@@ -220,6 +220,7 @@ impl Destination {
         // Do not count a failed client body, or a put above the backend's known size limit, against the backend.
         if !matches!(cause.kind(), ErrorKind::Body(_))
             && cause.budget_refusal().is_none()
+            && !cause.is_from_local_queue()
             && !self.backend.is_refusal_of_length(&cause, self.attempt.stored)
         {
             self.backend.circuit.write_failed();

@@ -281,8 +281,8 @@ impl<'a> FanOut<'a> {
     }
 
     async fn fail_lane(&mut self, index: usize) -> Result<(), WriteError> {
+        self.lanes[index].put.note_overdue();
         let failed = self.drop_lane(index);
-        failed.circuit.write_failed();
         self.replace(&failed).await
     }
 

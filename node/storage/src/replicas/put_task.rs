@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use node_backend::BackendKey;
+use node_backend::limit::QueueFlag;
 use node_backend::meter::charged_as_caller;
 use raft_trace::Instrument;
 use raft_types::BlobAttempt;
@@ -25,6 +26,7 @@ pub(super) struct PutTask {
     pub(super) attempt: BlobAttempt,
     pub(super) backend: Arc<AttachedBackend>,
     pub(super) key: BackendKey,
+    queued: QueueFlag,
     task: JoinHandle<Result<VerifiedReplica, FailedReplica>>,
 }
 
@@ -41,7 +43,8 @@ impl PutTask {
         let attempt = destination.attempt.clone();
         let key = destination.key.clone();
         let backend = Arc::clone(&destination.backend);
-        let put = charged_as_caller(put(destination)).instrument(raft_trace::current());
+        let queued = QueueFlag::default();
+        let put = charged_as_caller(queued.scope(put(destination))).instrument(raft_trace::current());
         let task = tokio::spawn(async move {
             let _memory = memory;
             put.await
@@ -50,7 +53,15 @@ impl PutTask {
             attempt,
             backend,
             key,
+            queued,
             task,
+        }
+    }
+
+    /// Counts a put that takes too long against its backend, unless this node's queue has delayed it.
+    pub(super) fn note_overdue(&self) {
+        if !self.queued.is_set() {
+            self.backend.circuit.write_failed();
         }
     }
 }

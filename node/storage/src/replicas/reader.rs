@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use node_backend::{BackendKey, ReadBody};
+use node_backend::{BackendKey, ReadBody, Taken};
 use node_common::CipherTime;
 use node_crypto::frame::Decoder;
 use raft_types::address::{AttemptAddress, PhysicalKey};
@@ -29,6 +29,7 @@ pub(crate) use self::error::{ReadError, ReplicaError};
 use super::attached::{AttachedBackend, Backends};
 use super::cache::ReadCache;
 use super::hedge::HedgeBudget;
+use super::memory_share::MemoryShare;
 use super::pieces::{OpenError, PieceOpener, PieceRead};
 use super::slowness::Stall;
 
@@ -77,10 +78,10 @@ pub struct PieceStream {
     corrupt: Vec<(u64, Replica)>,
     reopenings: u32,
     has_second_try: bool,
-    /// Whether each get fetches one chunk.
+    /// Whether each get from a disk fetches one chunk.
     is_stepwise: bool,
-    /// Whether shards or replicas at providers were added during the read.
-    has_left_disks: bool,
+    /// Set if the caller has reserved only for stepwise gets. Any other source reserves its buffers here.
+    share: Option<MemoryShare>,
     /// The replica whose get was closed on purpose. If its next get fails, that counts as a broken connection.
     suspended: Option<AttemptAddress>,
     /// The rest of the plaintext, if it comes from the cache.
@@ -103,6 +104,9 @@ struct Source {
     asked: Instant,
     /// Whether the connection may have been idle: it has returned a chunk, or was opened ahead of the read.
     may_have_idled: bool,
+    /// Whether it may be closed after any chunk. Fixed when the get is sent, because its range depends on this.
+    can_step: bool,
+    _memory: Option<Taken>,
 }
 
 impl BlobReader {
@@ -175,7 +179,7 @@ impl BlobReader {
             reopenings: 0,
             has_second_try: true,
             is_stepwise: false,
-            has_left_disks: false,
+            share: None,
             suspended: None,
             cached: None,
             recording: None,
@@ -300,8 +304,6 @@ impl PieceStream {
 
     /// Adds newly discovered replicas. Returns whether any of them has not been tried yet.
     pub(crate) fn add_replicas(&mut self, mut replicas: Vec<Replica>) -> bool {
-        self.has_left_disks |= !self.reader.are_whole_on_disks(&replicas);
-        self.is_stepwise &= !self.has_left_disks;
         let is_new = |replica: &Replica| !self.tried.contains(&replica.address());
         // Decoding from a new shard also needs the shards that were tried.
         let has_new_shard = replicas

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use raft::ExecuteError;
 use raft_machine::Fault;
 use raft_machine::queries::{self, Room};
+use raft_trace::timings::{Cause, wait_for};
 use raft_types::commands::{Reserve, TrimReservation};
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::{BackendId, EpochId};
@@ -140,6 +141,7 @@ impl QuotaReservation {
 
     /// Claims bytes, extending the reservation through Raft if necessary.
     pub(super) async fn claim(&self, metadata: &Metadata, bytes: u64) -> Result<(), ReserveError> {
+        let _timer = wait_for(Cause::Space);
         let rounds = async {
             loop {
                 match self.request(metadata, bytes).await? {

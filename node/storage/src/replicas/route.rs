@@ -11,6 +11,7 @@ use node_common::{CompressionSettings, MinSpread, ReplicationSettings, Shortage,
 use node_planner::{Availability, Candidate, Domain, Placement, Precedence, RoutingStrategy};
 use raft::View;
 use raft_machine::{Fault, queries};
+use raft_trace::timings::{Cause, wait_for};
 use raft_types::current::Feature;
 use raft_types::records::{BackendState, StorageClass};
 use raft_types::{BackendId, BlobId, BucketName};
@@ -401,6 +402,7 @@ impl Route {
             {
                 metrics::counter!(names::WRITE_RETRIES, "backend" => attached.backend.name().to_string())
                     .increment(1);
+                let _timer = wait_for(Cause::Queue(attached.backend.name().to_string()));
                 tokio::time::sleep(backoff::delay(failures.saturating_sub(1))).await;
                 return Some(attached);
             }
@@ -445,10 +447,11 @@ impl Route {
         }
     }
 
-    /// Whether no replica can go to a provider.
-    pub(crate) fn has_only_disks(&self) -> bool {
+    /// Whether every replica goes to a disk unless one fails.
+    pub(crate) fn starts_on_disks(&self) -> bool {
         self.backends
             .are_disks(self.active().map(|candidate| candidate.backend))
+            || self.backends.are_disks(self.first_choice().into_iter())
     }
 
     /// Whether a write may be retried at some backend.

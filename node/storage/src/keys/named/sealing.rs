@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use node_crypto::{Encryption, KeyId, KeyRef};
 use raft_machine::{named_keys, queries};
+use raft_trace::timings::{Cause, wait_for};
 use raft_types::commands::{ActivateKey, PutBucketKey};
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::named_key::{DEFAULT_KEY, KeyName, NamedKeyChange, NamedKeyRecord, SECRETS};
@@ -58,6 +59,7 @@ impl BucketKeys {
             Box::pin(keys.replace_named(&key)).await?;
             keys.make_named(bucket, &key).await
         });
+        let _timer = wait_for(Cause::Keys);
         let version = making.await.map_err(|_| KeysError::Ended)??;
         let encryption = self.refresh()?.of(bucket).encryption(bucket, version);
         encryption.ok_or_else(|| NamedKeyError::Unavailable(name.clone()))

@@ -1,5 +1,6 @@
 //! The body of a GET: verified plaintext, streamed blob by blob.
 
+mod ahead;
 mod borrowing;
 mod decrypt_ahead;
 
@@ -14,19 +15,18 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use futures_util::{FutureExt, Stream};
-use node_backend::meter::charged_as_caller;
 use node_backend::{Taken, budget};
 use raft_machine::{ReadTables, queries};
+use raft_trace::requester::Requester;
 use raft_types::BlobId;
 use raft_types::records::{BlobRecord, Content};
-use tokio::task::JoinHandle;
-use tracing::Instrument;
 
+use self::ahead::Ahead;
 use crate::keys::{BucketKeys, KeySet};
 use crate::metadata::ReadGuard;
 use crate::metadata::{Metadata, RequestView};
 use crate::objects::errors::{read_failed, state_fault};
-use crate::objects::memory::{UserBudget, held_by};
+use crate::objects::memory::{SLOW_DOWN, UserBudget, held_by};
 use crate::replicas::{BlobReader, PieceRead, PieceStream, ReadError};
 
 /// Blobs of an object that are looked up at a time: a row of each is held in memory.
@@ -43,6 +43,9 @@ const MOST_CHUNK_LOG2: u32 = 20;
 
 /// What a connection takes of an answer before its client does.
 const UNSENT: u64 = 128 << 10;
+
+/// The unsent bytes that the listener lets the kernel hold in addition.
+const SOCKET: u64 = 128 << 10;
 
 /// Reads up to this length take no loan, because their connection accepts them at once.
 const SHORT_READ: u64 = 2 * UNSENT;
@@ -92,16 +95,10 @@ struct Reading {
     uses_cache: bool,
     /// Whether nothing may be read ahead.
     is_stepwise: bool,
+    /// Whether the read has reserved only its floor.
+    has_floor: bool,
     /// Bytes of the object that no looked-up piece covers yet.
     left: Range<u64>,
-}
-
-/// A piece whose get has been sent.
-struct Ahead {
-    stream: JoinHandle<Result<PieceStream, ReadError>>,
-    piece: PieceRead,
-    length: u64,
-    _memory: Taken,
 }
 
 impl ObjectBody {
@@ -146,6 +143,10 @@ impl ObjectBody {
             });
         }
         let length = range.end - range.start;
+        // Before any wait for memory or a provider, during which the request would hold its connection.
+        if source.is_for_client() && !Requester::current().admit_body(length) {
+            return Err(SLOW_DOWN);
+        }
         let mut reading = Reading {
             keys: source.keys.current(),
             uses_cache: source.may_cache && source.reader.caches(length),
@@ -154,20 +155,19 @@ impl ObjectBody {
             ahead: VecDeque::new(),
             window: None,
             is_stepwise: false,
+            has_floor: false,
             current: None,
             left: range,
         };
         reading.look_up(view).await?;
         let needed = reading.memory_for(length);
         let floor = reading.floor(length);
-        let memory = Some(
-            reading
-                .source
-                .budget
-                .take(floor.unwrap_or(needed).min(needed))
-                .await?,
-        );
+        let is_download = length > SHORT_READ && reading.source.is_for_client();
+        let socket = if is_download { SOCKET } else { 0 };
+        let reserved = floor.unwrap_or(needed).min(needed) + socket;
+        let memory = Some(reading.source.budget.take(reserved).await?);
         if let Some(floor) = floor {
+            reading.has_floor = true;
             let loan = reading.source.budget.loan(needed.saturating_sub(floor));
             let mut rest = borrowing::start(reading, loan, length);
             let first = rest.next().await.transpose()?;
@@ -237,9 +237,8 @@ impl Reading {
 
     /// The memory with which a client's read can finish stepwise; `None` if it must reserve its worst case.
     fn floor(&self, length: u64) -> Option<u64> {
-        let is_for_client = self.source.may_cache && !self.source.budget.is_prepaid;
         let can_step = |piece: &PieceRead| self.source.reader.can_step(piece);
-        let applies = length > SHORT_READ && is_for_client && self.pieces.iter().all(can_step);
+        let applies = length > SHORT_READ && self.source.is_for_client() && self.pieces.iter().all(can_step);
         applies.then(|| UNSENT.max(2 * self.chunk()))
     }
 
@@ -265,15 +264,19 @@ impl Reading {
                 continue;
             }
             let next = self.ahead.pop_front();
-            if next.as_ref().is_none_or(|next| !next.stream.is_finished()) {
+            if next.as_ref().is_none_or(Ahead::is_in_flight) {
                 self.window = Some(
                     self.window
                         .map_or(0, |window| (window * 4).clamp(READ_AHEAD.0, READ_AHEAD.1)),
                 );
             }
             let opened = if let Some(next) = next {
-                self.read_ahead(next.length).await?;
-                next.stream.await.map_err(|_| Error::Internal)?
+                self.read_ahead(next.length()).await?;
+                let opening = match next.claim().await? {
+                    (_, Some(opened)) => std::future::ready(opened).boxed(),
+                    (piece, None) => self.begin(piece),
+                };
+                opening.await
             } else {
                 self.refill().await?;
                 let Some(piece) = self.pieces.pop_front() else {
@@ -292,7 +295,7 @@ impl Reading {
     async fn read_ahead(&mut self, current: u64) -> Result<(), Error> {
         while !self.is_stepwise
             && self.ahead.len() < self.window.unwrap_or(0)
-            && current + self.ahead.iter().map(|ahead| ahead.length).sum::<u64>() <= READ_AHEAD_BYTES
+            && current + self.ahead.iter().map(Ahead::length).sum::<u64>() <= READ_AHEAD_BYTES
         {
             self.refill().await?;
             let needed = self
@@ -305,15 +308,8 @@ impl Reading {
             let Some(piece) = self.pieces.pop_front() else {
                 break;
             };
-            let length = piece.range.end - piece.range.start;
             let opening = self.begin(piece.clone());
-            let prefetch = async move { Ok(opening.await?.prefetch().await) };
-            self.ahead.push_back(Ahead {
-                stream: tokio::spawn(charged_as_caller(prefetch.in_current_span())),
-                piece,
-                length,
-                _memory: memory,
-            });
+            self.ahead.push_back(Ahead::start(piece, opening, memory));
         }
         Ok(())
     }
@@ -325,11 +321,14 @@ impl Reading {
         let reader = Arc::clone(&self.source.reader);
         let keys = Arc::clone(self.keys.of(piece.content.bucket));
         let uses_cache = self.uses_cache;
+        let share = self.has_floor.then(|| self.source.budget.share.clone());
         async move {
-            if uses_cache {
-                return Ok(reader.open_cached(piece, keys.opener()).await?);
-            }
-            Ok(reader.open(piece, keys.opener())?)
+            let stream = if uses_cache {
+                reader.open_cached(piece, keys.opener()).await?
+            } else {
+                reader.open(piece, keys.opener())?
+            };
+            Ok(stream.reserving_from(share))
         }
         .boxed()
     }
@@ -372,6 +371,11 @@ impl Reading {
 }
 
 impl ContentSource {
+    /// Whether a client sets the pace of the read, unlike that of a job or a copy.
+    fn is_for_client(&self) -> bool {
+        self.may_cache && !self.budget.is_prepaid
+    }
+
     /// The first pieces of `left`, and where they end.
     pub(in crate::objects) async fn look_up(
         &mut self,

@@ -23,7 +23,7 @@ type Put = tokio::task::JoinHandle<Result<StoredObject, Error>>;
 const LONG: usize = 1 << 20;
 
 const UPLOAD_FLOOR: u64 = 384 << 10;
-const DOWNLOAD_FLOOR: u64 = 128 << 10;
+const DOWNLOAD_FLOOR: u64 = 256 << 10;
 
 async fn world_with(memory: u64, wait: Duration) -> (World, BodyBudget) {
     let budget = BodyBudget::new(BodyMemory::new(memory)).waiting(wait);
@@ -226,6 +226,8 @@ async fn paused_bodies_keep_their_floors_and_borrow_again() {
         ..Options::two_copies()
     })
     .await;
+    // A provider that is only a spare changes no reservation.
+    world.change_policy(|policy| policy.backends[2].is_provider = true);
     let content = bytes(1, 4 << 20);
     world.put("k", &content).await.unwrap();
     let mut download = world.open("k", 7..u64::MAX).await.unwrap();
@@ -430,4 +432,43 @@ async fn a_download_at_its_floor_leaves_a_slow_disk() {
     assert_eq!(script.fired(second_get), 0);
     script.end(second_get);
     world.finish().await;
+}
+
+#[tokio::test]
+async fn a_download_reserves_for_the_replica_that_it_reads() {
+    let budget = BodyBudget::new(BodyMemory::new(64 << 20));
+    let world = World::with(Options {
+        budget: budget.clone(),
+        blob_bytes: 8 << 20,
+        ..Options::two_copies()
+    })
+    .await;
+    let content = bytes(1, LONG);
+    world.put("k", &content).await.unwrap();
+    world.change_policy(|policy| {
+        policy.backends[0].is_local = true;
+        policy.backends[1].is_provider = true;
+    });
+    let mut download = world.open("k", 0..u64::MAX).await.unwrap();
+    until_in_use(&budget, DOWNLOAD_FLOOR).await;
+
+    let failure = Fault::FailBefore(|| ErrorKind::Unavailable);
+    world.backends[0]
+        .script
+        .on(Operation::Get, When::Always, failure.clone());
+    let provider = &world.backends[1].script;
+    let second_get = provider.on(Operation::Get, When::Nth(2), failure);
+    let mut received = Vec::new();
+    while received.len() < LONG / 2 {
+        received.extend_from_slice(&download.next().await.unwrap().unwrap());
+    }
+    assert_eq!(
+        budget.in_use(),
+        DOWNLOAD_FLOOR + node_backend::budget::streamed_get()
+    );
+    received.extend_from_slice(&collect(download).await.unwrap());
+    assert!(received == content[..]);
+    assert_eq!(provider.fired(second_get), 0);
+    until_in_use(&budget, 0).await;
+    world.shutdown().await;
 }

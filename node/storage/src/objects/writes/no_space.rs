@@ -9,6 +9,7 @@ use std::time::Duration;
 use api_s3::port::{Encryption, Error, VerifiedBody};
 use node_backend::Taken;
 use raft_time::ExponentialBackoff;
+use raft_trace::timings::{Cause, wait_for};
 use raft_types::records::StorageClass;
 use raft_types::{BackendId, BucketId, BucketName};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -125,6 +126,7 @@ impl ClientWrite<'_> {
             if Instant::now() >= deadline {
                 return Err(freeing_space());
             }
+            let _timer = wait_for(Cause::Space);
             sleep_until(deadline.min(Instant::now() + pause)).await;
             pause = ExponentialBackoff::new(FIRST_PAUSE, LONGEST_WAIT).after(pause);
         }
@@ -212,6 +214,7 @@ impl WantedSpace<'_> {
     /// Demands the space, waits for it, and returns a checked route.
     /// The demand of a write that a backend has `refused` is raised even if the figures show space.
     async fn route(&self, refused: Option<SpaceDemand>) -> Result<Route, Error> {
+        let _timer = wait_for(Cause::Space);
         let waiter = self.arrive();
         let deadline = Instant::now() + LONGEST_WAIT;
         if let Some(demand) = refused {

@@ -35,12 +35,23 @@ pub(in crate::objects) async fn reserve(
     let budget = &gateway.parts.budget;
     let working = writer.memory_for(length, route.width()) + source_memory;
 
-    // A write to disks can finish with little memory, so it waits only for that floor and borrows the rest.
     let can_borrow = source_memory == 0 && route.compression.is_none();
-    if can_borrow
-        && let Some(mut floor) = writer.floor(length)
-        && route.has_only_disks()
+    let floor = writer
+        .floor(length)
+        .filter(|_| can_borrow && route.starts_on_disks());
+
+    // Providers mostly fail after the last byte, so a write that may reach one gets a larger buffer while memory is
+    // plentiful. A write to several disks needs none, because it fails over by copying a finished replica.
+    if (floor.is_none() || route.width() == 1)
+        && let Some(replay) = writer.retry_memory(length, route)
+        && let Some(taken) = budget.take_spare(user, working + replay)
     {
+        route.replay_bytes = replay;
+        return Ok(without_loan(Arc::new(taken)));
+    }
+
+    // A write to disks can finish with little memory, so it waits only for that floor and borrows the rest.
+    if let Some(mut floor) = floor {
         route.replay_bytes = writer.replay_memory(length, route);
         // A lone replica can only fail over from the buffer.
         route.is_replay_borrowed = route.width() > 1;
@@ -53,14 +64,6 @@ pub(in crate::objects) async fn reserve(
             _reserved: Arc::new(taken),
             loan: Some(share.loan(working + route.replay_bytes - floor)),
         });
-    }
-
-    // Providers mostly fail after the last byte, so a write to one gets a larger buffer while memory is plentiful.
-    if let Some(replay) = writer.retry_memory(length, route)
-        && let Some(taken) = budget.take_spare(user, working + replay)
-    {
-        route.replay_bytes = replay;
-        return Ok(without_loan(Arc::new(taken)));
     }
 
     // Any other write waits for its worst case.

@@ -7,12 +7,10 @@ use super::{PieceStream, ReadError};
 impl PieceStream {
     /// Whether an open source has more encrypted chunks, which fit in `bytes` and could be taken back.
     pub(crate) fn can_batch(&self, bytes: usize) -> bool {
-        self.source.is_some()
+        self.source.as_ref().is_some_and(|source| source.can_step)
             && self.piece.content.frame.sealing.is_some()
             && !self.decoder.is_complete()
             && self.chunks_in(bytes) > 0
-            && !self.has_left_disks
-            && self.reader.can_step(&self.piece)
     }
 
     fn chunks_in(&self, bytes: usize) -> usize {
@@ -40,9 +38,10 @@ impl PieceStream {
     /// Continues stepwise, before the last `chunks` chunks. Returns whether the piece allows that.
     pub(crate) fn rewind(&mut self, chunks: usize) -> bool {
         self.set_stepwise(true);
-        if self.is_stepwise {
+        let is_closed = self.is_stepwise && self.source.is_none() && self.coded.is_none();
+        if is_closed {
             self.decoder.rewind(chunks as u32);
         }
-        self.is_stepwise
+        is_closed
     }
 }

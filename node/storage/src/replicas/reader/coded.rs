@@ -5,10 +5,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use node_backend::Taken;
 use node_crypto::shard::ShardError;
 use raft_types::records::Replica;
 
 use super::counters::count_damage;
+use super::stepwise::reserve_source;
 use super::{PieceStream, ReplicaError};
 use crate::replicas::shards::{ShardReadError, ShardStream};
 
@@ -18,6 +20,7 @@ pub(super) struct CodedSource {
     stream: ShardStream,
     /// Stored bytes that have been received but not decoded yet.
     buffered: Bytes,
+    _memory: Option<Taken>,
 }
 
 impl PieceStream {
@@ -34,7 +37,7 @@ impl PieceStream {
     }
 
     pub(super) async fn prefetch_shards(&mut self) {
-        if let Ok(Some(mut source)) = self.take_coded() {
+        if let Ok(Some(mut source)) = self.take_coded().await {
             source.stream.prefetch().await;
             self.coded = Some(source);
         }
@@ -42,7 +45,7 @@ impl PieceStream {
 
     /// The next verified plaintext, from the coding of the best shard.
     pub(super) async fn next_from_shards(&mut self) -> Result<Option<Bytes>, ReplicaError> {
-        let Some(mut source) = self.take_coded()? else {
+        let Some(mut source) = self.take_coded().await? else {
             return Ok(None);
         };
         loop {
@@ -91,7 +94,7 @@ impl PieceStream {
     }
 
     /// The open source, or a new one where the last source left off; `None` when nothing is left to read.
-    fn take_coded(&mut self) -> Result<Option<Box<CodedSource>>, ShardReadError> {
+    async fn take_coded(&mut self) -> Result<Option<Box<CodedSource>>, ReplicaError> {
         if self.coded.is_some() {
             return Ok(self.coded.take());
         }
@@ -103,13 +106,16 @@ impl PieceStream {
             .shards
             .first()
             .and_then(Replica::coding)
-            .ok_or(ShardError::NotAShard)?;
-        let stream =
-            self.reader
-                .open_shards(self.piece.blob, &self.piece.content, coding, &self.shards, range)?;
+            .ok_or(ShardReadError::Invalid(ShardError::NotAShard))?;
+        let memory = reserve_source(self.share.clone(), self.piece.decoding_memory()).await?;
+        let stream = self
+            .reader
+            .open_shards(self.piece.blob, &self.piece.content, coding, &self.shards, range)
+            .map_err(ShardReadError::from)?;
         Ok(Some(Box::new(CodedSource {
             stream: stream.unchecked().hedged(Arc::clone(&self.reader)),
             buffered: Bytes::new(),
+            _memory: memory,
         })))
     }
 }

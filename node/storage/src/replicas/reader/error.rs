@@ -37,6 +37,8 @@ pub(crate) enum ReplicaError {
     Shards(#[from] ShardReadError),
     #[error("its disk is slow")]
     Slow,
+    #[error("server.body_memory has too little free to read it")]
+    NoMemory,
     /// This node has not attached the backend.
     #[error("backend {0} is not attached on this node")]
     NotAttached(BackendId),
@@ -55,10 +57,23 @@ impl ReplicaError {
             Self::Backend(error) => error.class() == Class::Suspect,
             Self::Damaged(_) => true,
             Self::Slow
+            | Self::NoMemory
             | Self::Shards(_)
             | Self::NotAttached(_)
             | Self::UnknownIncarnation(_)
             | Self::Key(_) => false,
+        }
+    }
+
+    /// Whether this node was too busy to send the get.
+    pub(crate) fn is_local_overload(&self) -> bool {
+        match self {
+            Self::NoMemory => true,
+            Self::Backend(error)
+            | Self::Shards(ShardReadError::TooFew {
+                last: Some(error), ..
+            }) => error.is_from_local_queue(),
+            _ => false,
         }
     }
 

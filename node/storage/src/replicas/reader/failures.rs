@@ -59,8 +59,8 @@ impl PieceStream {
     }
 
     fn note_failure(&mut self, replica: &Replica, error: ReplicaError) {
-        if error.is_over_budget() {
-            // Expected for the rest of the month, so not logged. Another replica's failure says more.
+        if error.is_over_budget() || error.is_local_overload() {
+            // No fault of the replica, so not logged. Another replica's failure says more.
             self.last.get_or_insert(error);
             return;
         }

@@ -5,13 +5,15 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, select_all};
+use node_backend::limit::response_time;
 use node_backend::meter::{charged_as_caller, cost};
-use node_backend::{ByteRange, GetOptions, Operation, ReadBody};
+use node_backend::{ByteRange, GetOptions, Operation, ReadBody, Taken};
 use node_common::names;
-use raft_types::ids::{BackendId, BlobId};
+use raft_types::ids::BackendId;
 use raft_types::records::Replica;
 use tokio::time::Instant;
 
+use super::stepwise::reserve_source;
 use super::{BlobReader, PieceStream, ReadError, ReplicaError, Source};
 use crate::replicas::attached::AttachedBackend;
 use crate::replicas::hedge::HedgeBudget;
@@ -20,36 +22,25 @@ use crate::replicas::hedge::HedgeBudget;
 struct Get {
     replica: Replica,
     asked: Instant,
-    response: BoxFuture<'static, Result<ReadBody, ReplicaError>>,
+    can_step: bool,
+    response: BoxFuture<'static, Result<Opened, ReplicaError>>,
 }
 
-impl BlobReader {
-    fn get(&self, blob: BlobId, replica: Replica, range: &Range<u64>) -> Get {
-        let located = self.locate(blob, &replica.address());
-        let options = GetOptions {
-            range: ByteRange::new(range.start, range.end - range.start),
-        };
-        let asked = Instant::now();
-        let response = Box::pin(async move {
-            let (attached, key) = located?;
-            let body = attached.backend.get(&key, options).await?.body;
-            attached.time_read(asked.elapsed());
-            Ok(body)
-        });
-        Get {
-            replica,
-            asked,
-            response,
-        }
-    }
+/// The body of a get, and the memory that it has reserved.
+type Opened = (ReadBody, Option<Taken>);
 
-    /// Completes when a get that is sent to `first` now should also be sent to `second`.
-    async fn until_hedge(&self, first: BackendId, second: Option<&Replica>, bytes: u64) {
+impl BlobReader {
+    /// Completes when a get that is sent to `first` now should also be sent to `second`. Without the `bytes` of
+    /// that get, only a slow disk is a reason.
+    async fn until_hedge(&self, first: BackendId, second: Option<&Replica>, bytes: Option<u64>) {
         if let Some(attached) = self.backends.get(first)
             && let Some(second) = second
             && self.is_healthy(second)
         {
-            self.until_late(&attached, &[second.backend], bytes).await;
+            match bytes {
+                Some(bytes) => self.until_late(&attached, &[second.backend], bytes).await,
+                None => attached.condition.until_slow().await,
+            }
             return metrics::counter!(names::READ_HEDGES).increment(1);
         }
         std::future::pending::<()>().await;
@@ -79,17 +70,21 @@ impl PieceStream {
     /// Opens the next replica where the last one left off, or a second one if that responds first; `None` when
     /// nothing is left to read.
     pub(super) async fn next_source(&mut self) -> Result<Option<Source>, ReadError> {
-        let Some(mut range) = self.resume() else {
+        let Some(range) = self.resume() else {
             return Ok(None);
         };
-        if self.is_stepwise {
-            range.end = self.decoder.chunk_end();
-        }
         self.reader.hedges.iter().for_each(HedgeBudget::deposit);
-        let bytes = range.end - range.start;
         let mut gets = Vec::new();
         while !gets.is_empty() || self.send_next(&range, &mut gets) {
             let hedge = self.untried.last().filter(|_| gets.len() == 1);
+            let bytes = match hedge {
+                // One late chunk is no reason to fetch all the rest from a provider.
+                Some(second) if self.is_stepwise && gets[0].can_step => {
+                    let can_step = self.reader.can_step_on(&self.piece, second);
+                    can_step.then_some(self.decoder.chunk_end() - range.start)
+                }
+                _ => Some(range.end - range.start),
+            };
             let hedge = self.reader.until_hedge(gets[0].replica.backend, hedge, bytes);
             let first = select_all(gets.iter_mut().map(|get| &mut get.response))
                 .map(|(result, index, _)| (result, index));
@@ -102,9 +97,14 @@ impl PieceStream {
                 self.send_next(&range, &mut gets);
                 continue;
             };
-            let Get { replica, asked, .. } = gets.remove(index);
+            let Get {
+                replica,
+                asked,
+                can_step,
+                ..
+            } = gets.remove(index);
             match result {
-                Ok(body) => {
+                Ok((body, memory)) => {
                     if let Some(slower) = gets.pop() {
                         // It runs until its response, so that the circuit breaker learns how slow its backend is.
                         tokio::spawn(charged_as_caller(slower.response.map(drop)));
@@ -116,6 +116,8 @@ impl PieceStream {
                         buffered: Bytes::new(),
                         asked,
                         may_have_idled: false,
+                        can_step,
+                        _memory: memory,
                     }));
                 }
                 Err(error) => self.note_refusal(replica, error, asked.elapsed()),
@@ -135,7 +137,34 @@ impl PieceStream {
         if !self.tried.contains(&replica.address()) {
             self.tried.push(replica.address());
         }
-        gets.push(self.reader.get(self.piece.blob, replica, range));
+        gets.push(self.get(replica, range.clone()));
         true
+    }
+
+    fn get(&self, replica: Replica, mut range: Range<u64>) -> Get {
+        let can_step = self.share.is_some() && self.reader.can_step_on(&self.piece, &replica);
+        if can_step && self.is_stepwise {
+            range.end = self.decoder.chunk_end();
+        }
+        let share = self.share.as_ref().filter(|_| !can_step).cloned();
+        let frames = self.piece.decoding_memory() - self.piece.shard_memory();
+        let located = self.reader.locate(self.piece.blob, &replica.address());
+        let options = GetOptions {
+            range: ByteRange::new(range.start, range.end - range.start),
+        };
+        let response = Box::pin(async move {
+            let (attached, key) = located?;
+            let memory = reserve_source(share, frames).await?;
+            let (download, time) = response_time(attached.backend.get(&key, options)).await;
+            let body = download?.body;
+            attached.time_read(time);
+            Ok((body, memory))
+        });
+        Get {
+            replica,
+            asked: Instant::now(),
+            can_step,
+            response,
+        }
     }
 }

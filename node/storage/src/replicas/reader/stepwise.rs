@@ -1,35 +1,72 @@
 //! Reads one chunk per get, so that a slow client holds no read-ahead, file or peer connection (ADR 73).
 
+use node_backend::{Taken, budget};
 use raft_types::records::Replica;
 
-use super::{BlobReader, PieceStream};
+use super::{BlobReader, PieceStream, ReplicaError};
+use crate::replicas::memory_share::MemoryShare;
 use crate::replicas::pieces::PieceRead;
 
 impl BlobReader {
-    /// Whether a piece can be read stepwise. Providers bill each get, and frames and shards span many chunks.
+    /// Whether a read of the piece would start on a replica that can be read stepwise.
     pub(crate) fn can_step(&self, piece: &PieceRead) -> bool {
-        piece.content.frame.compression.is_none() && self.are_whole_on_disks(&piece.replicas)
+        if piece
+            .replicas
+            .iter()
+            .all(|replica| self.can_step_on(piece, replica))
+        {
+            return true;
+        }
+        let mut replicas = piece.replicas.clone();
+        self.backends
+            .read_order(&mut replicas, piece.range.end - piece.range.start);
+        let best = replicas.iter().find(|replica| replica.shard.is_none());
+        best.is_some_and(|best| {
+            self.can_step_on(piece, best) && self.is_healthy(best) && !self.is_offsite(best)
+        })
     }
 
-    pub(super) fn are_whole_on_disks(&self, replicas: &[Replica]) -> bool {
-        replicas.iter().all(|replica| replica.shard.is_none())
-            && self
-                .backends
-                .are_disks(replicas.iter().map(|replica| replica.backend))
+    /// Providers bill each get, and frames and shards span many chunks.
+    pub(super) fn can_step_on(&self, piece: &PieceRead, replica: &Replica) -> bool {
+        piece.content.frame.compression.is_none()
+            && replica.shard.is_none()
+            && self.backends.are_disks(std::iter::once(replica.backend))
     }
 }
 
+/// Reserves the buffers of a source that stays open, and `decoding` bytes. Without a share, the caller has done so.
+pub(super) async fn reserve_source(
+    share: Option<MemoryShare>,
+    decoding: u64,
+) -> Result<Option<Taken>, ReplicaError> {
+    let Some(share) = share else {
+        return Ok(None);
+    };
+    // The read holds its floor, so it would wait for itself if it asked for the whole share.
+    let bytes = (budget::streamed_get() + decoding).min(share.memory.size() / 2);
+    Box::pin(share.take(bytes))
+        .await
+        .map(Some)
+        .ok_or(ReplicaError::NoMemory)
+}
+
 impl PieceStream {
-    /// Switches between stepwise gets, if the piece allows them, and one get for its rest.
+    /// With a share, gets from disks can be stepwise, and every other source reserves its buffers while it is open.
+    pub(crate) fn reserving_from(mut self, share: Option<MemoryShare>) -> Self {
+        self.share = share;
+        self
+    }
+
+    /// Switches between stepwise gets, where the replica allows them, and one get for the rest of the piece.
     pub(crate) fn set_stepwise(&mut self, is_wanted: bool) {
-        self.is_stepwise = is_wanted && !self.has_left_disks && self.reader.can_step(&self.piece);
+        self.is_stepwise = is_wanted && self.piece.content.frame.compression.is_none();
         self.end_step();
     }
 
     /// Closes the source of a stepwise read. The next chunk comes from the same replica, unless its disk is avoided.
     pub(super) fn end_step(&mut self) {
         if self.is_stepwise
-            && let Some(source) = self.source.take()
+            && let Some(source) = self.source.take_if(|source| source.can_step)
         {
             self.suspended = Some(source.replica.address());
             let leaves = self.reader.backends.is_avoided(source.replica.backend)

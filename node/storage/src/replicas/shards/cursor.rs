@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
-use node_backend::limit::preemptible;
+use node_backend::limit::{preemptible, response_time};
 use node_backend::meter::charged_as_caller;
 use node_backend::{ByteRange, Download, Error, ErrorKind, GetOptions, Operation, ReadBody, Result};
 use node_crypto::shard::{BLOCK_LEN, STORED_BLOCK_LEN, ShardLayout};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
 use tracing::Instrument;
 
 use super::ShardFile;
@@ -66,10 +65,10 @@ impl ShardCursor {
         let key = self.file.key.clone();
         let range = ByteRange::new(self.offset, self.requested);
         async move {
-            let sent = Instant::now();
-            let download = backend.get(&key, GetOptions { range }).await?;
+            let (download, time) = response_time(backend.get(&key, GetOptions { range })).await;
+            let download = download?;
             if let Some(attached) = attached {
-                attached.time_read(sent.elapsed());
+                attached.time_read(time);
             }
             Ok(download)
         }

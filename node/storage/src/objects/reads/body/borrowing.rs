@@ -16,13 +16,15 @@ use crate::replicas::Loan;
 /// Without a loan, the connection gets slices of this size. It queues 16 at most, which span two default chunks.
 const FLOOR_SLICE: usize = 4 << 10;
 
-/// Interval between checks of a download that has no loan or is waiting for a disk.
+/// Interval between checks of a download that is waiting for a disk.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 struct Download {
     reading: Reading,
     decrypted: DecryptAhead,
     loan: Loan,
+    /// Whether a task runs [`watch`].
+    is_watched: bool,
     /// Verified bytes that the connection has not taken.
     unsent: Bytes,
     /// The length of the piece that it took last.
@@ -36,17 +38,21 @@ pub(super) fn start(reading: Reading, loan: Loan, length: u64) -> BoxStream<'sta
         reading,
         decrypted: DecryptAhead::default(),
         loan,
+        is_watched: false,
         unsent: Bytes::new(),
         sent: 0,
         left: length,
     }));
-    tokio::spawn(watch(Arc::downgrade(&download)));
     let pieces = stream::try_unfold(Some(download), |download| async move {
         let Some(download) = download else {
             return Ok(None);
         };
         let mut locked = download.lock().await;
         let next = locked.next().await;
+        if !locked.is_watched && locked.loan.is_held() {
+            locked.is_watched = true;
+            tokio::spawn(watch(Arc::downgrade(&download)));
+        }
         // The loan ends with the last piece.
         let rest = (locked.left > 0).then(|| Arc::clone(&download));
         next.map(|piece| piece.map(|piece| (piece, rest)))
@@ -54,16 +60,20 @@ pub(super) fn start(reading: Reading, loan: Loan, length: u64) -> BoxStream<'sta
     pieces.boxed()
 }
 
-/// Recalls the loan from a task of its own, because a blocked connection does not poll its body.
+/// Recalls the loan from a task of its own, because a blocked connection does not poll its body. Ends with the loan.
 async fn watch(download: Weak<Mutex<Download>>) {
     let check = |download: Arc<Mutex<Download>>| {
-        let mut idle = download.try_lock().ok()?;
-        idle.recall_if_due()
+        let Ok(mut idle) = download.try_lock() else {
+            return Some(CHECK_INTERVAL);
+        };
+        let next = idle.recall_if_due();
+        idle.is_watched = next.is_some();
+        next
     };
-    let mut wait = CHECK_INTERVAL;
-    while download.strong_count() > 0 {
+    let mut next = Some(CHECK_INTERVAL);
+    while let Some(wait) = next {
         sleep(wait).await;
-        wait = download.upgrade().and_then(check).unwrap_or(CHECK_INTERVAL);
+        next = download.upgrade().and_then(check);
     }
 }
 

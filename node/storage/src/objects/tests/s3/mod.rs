@@ -25,6 +25,7 @@ mod objects;
 mod presigned_v2;
 mod reading;
 mod rules;
+mod shares;
 mod standby;
 mod storage_classes;
 mod support;
