@@ -185,6 +185,10 @@ impl AttachedBackend {
             match self.check_identity().await {
                 // Otherwise the circuit would stay open until the next month, and the backend would count as lost.
                 Err(error) if error.is_over_budget() => Ok(()),
+                // A probe that was never sent leaves a closed circuit closed.
+                Err(error) if error.is_from_local_queue() && self.circuit.reading().open_for.is_none() => {
+                    Ok(())
+                }
                 checked => checked.map(drop),
             }
         };
