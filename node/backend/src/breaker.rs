@@ -92,7 +92,7 @@ fn note_error(circuit: &Circuit, error: &Error) {
         (error.kind(), error.operation()),
         (ErrorKind::Denied, Operation::Get)
     );
-    if (error.class() == Class::Retry && !error.is_from_local_queue()) || is_locked_out {
+    if (error.class() == Class::Retry && !error.is_exempt_from_breaker()) || is_locked_out {
         circuit.failed();
     } else {
         note_denial(circuit, error);

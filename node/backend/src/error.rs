@@ -126,6 +126,11 @@ pub enum Operation {
     Open,
 }
 
+/// The cause for all but one of the calls that fail with their batch's connection.
+#[derive(Debug, thiserror::Error)]
+#[error("its batch failed")]
+pub(crate) struct BrokenBatch(#[source] pub(crate) Box<dyn std::error::Error + Send + Sync>);
+
 impl Error {
     /// An error without a key and without a cause.
     pub fn new(kind: ErrorKind, operation: Operation, backend: &Arc<BackendName>) -> Self {
@@ -209,6 +214,13 @@ impl Error {
     #[doc(hidden)]
     pub fn is_from_local_queue(&self) -> bool {
         self.source().is_some_and(|cause| cause.is::<Queued>())
+    }
+
+    /// Whether a circuit breaker must not count this: it is from the local queue, or another request reports the same
+    /// broken connection.
+    #[doc(hidden)]
+    pub fn is_exempt_from_breaker(&self) -> bool {
+        self.is_from_local_queue() || self.source().is_some_and(|cause| cause.is::<BrokenBatch>())
     }
 
     /// Whether the same request is worth repeating at once. A timeout is not: the caller has waited long enough.

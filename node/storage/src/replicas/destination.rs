@@ -220,7 +220,7 @@ impl Destination {
         // Do not count a failed client body, or a put above the backend's known size limit, against the backend.
         if !matches!(cause.kind(), ErrorKind::Body(_))
             && cause.budget_refusal().is_none()
-            && !cause.is_from_local_queue()
+            && !cause.is_exempt_from_breaker()
             && !self.backend.is_refusal_of_length(&cause, self.attempt.stored)
         {
             self.backend.circuit.write_failed();

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::record::{self, Finished};
 use super::{BATCHING, HEADER, MAX_BATCHED_BYTES, MAX_CALLS};
 use crate::disk::wire::{self, BoxError, Call, Failure, SendRequest, Stat};
-use crate::error::{Error, ErrorKind, Operation};
+use crate::error::{BrokenBatch, Error, ErrorKind, Operation};
 
 /// How long a batch waits for the previous one.
 const MAX_WAIT: Duration = Duration::from_millis(10);
@@ -61,6 +61,8 @@ enum CallError {
         cause: Arc<dyn std::error::Error + Send + Sync>,
         is_unsent: bool,
     },
+    /// The connection broke, and another caller has got that as `Transport`.
+    Repeated(Arc<dyn std::error::Error + Send + Sync>),
 }
 
 impl CallError {
@@ -69,6 +71,18 @@ impl CallError {
         Self::Transport {
             cause: Arc::from(cause),
             is_unsent: false,
+        }
+    }
+
+    /// The error for the other callers. One broken connection must not open a circuit, but a node that accepts no
+    /// connection would have failed each single call too.
+    fn repeated(self) -> Self {
+        match self {
+            Self::Transport {
+                cause,
+                is_unsent: false,
+            } => Self::Repeated(cause),
+            other => other,
         }
     }
 }
@@ -124,6 +138,10 @@ impl Batcher {
                 let error = Error::new(ErrorKind::Unavailable, operation, disk).with_source(cause);
                 Some(Err(if is_unsent { error.unsent() } else { error }))
             }
+            Err(CallError::Repeated(cause)) => {
+                let error = Error::new(ErrorKind::Unavailable, operation, disk);
+                Some(Err(error.with_source(BrokenBatch(Box::new(cause)))))
+            }
         }
     }
 
@@ -169,9 +187,11 @@ impl Peer {
             body.extend_from_slice(&record);
             waiting.insert(waiting.len(), caller);
         }
-        if let Err(error) = self.exchange(body.freeze(), &mut waiting).await {
+        if let Err(mut error) = self.exchange(body.freeze(), &mut waiting).await {
             for caller in waiting.into_values() {
-                let _ = caller.send(Err(error.clone()));
+                if caller.send(Err(error.clone())).is_ok() {
+                    error = error.repeated();
+                }
             }
         }
     }

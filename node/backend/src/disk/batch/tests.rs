@@ -12,11 +12,12 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use raft_types::checksum::Crc64;
-use tokio::io::DuplexStream;
+use tokio::io::{AsyncReadExt, DuplexStream};
 use tokio::time::{sleep, timeout};
 
 use super::queue::RETRY_AFTER;
 use super::{HEADER, MAX_BATCHED_BYTES, MAX_CALLS, with_batching};
+use crate::breaker::{Breaker, BreakerSettings, Circuit};
 use crate::conformance::backend_name;
 use crate::disk::wire::{Failure, WireBody};
 use crate::disk::{Connect, RemoteDisk, server};
@@ -213,4 +214,22 @@ async fn puts_to_an_unreachable_node_are_unsent() {
     for stored in join_all((0..3).map(|number| put(&disk, number, None))).await {
         assert!(stored.unwrap_err().is_unsent());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broken_connection_counts_as_one_failure() {
+    let connect: Connect = Arc::new(|| {
+        let (near, mut far) = tokio::io::duplex(700);
+        tokio::spawn(async move { far.read_u8().await });
+        Box::pin(async { Ok(Box::new(near) as _) })
+    });
+    let circuit = Arc::new(Circuit::new(backend_name().into(), |_, _, _| {}));
+    let disk = Breaker::new(RemoteDisk::new(backend_name(), connect), Arc::clone(&circuit));
+    let key = key(0);
+    for _ in 0..BreakerSettings::default().failure_threshold {
+        assert!(circuit.reading().open_for.is_none());
+        let heads = with_batching(true, join_all((0..20).map(|_| disk.head(&key)))).await;
+        assert!(heads.iter().all(Result::is_err));
+    }
+    assert!(circuit.reading().open_for.is_some());
 }
