@@ -15,6 +15,7 @@ use node_backend::disk::{DirectoryChange, LocalDisk};
 use node_storage::replicas::Backends;
 use parking_lot::Mutex;
 use raft_types::BackendName;
+use rustix::io::Errno;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -164,6 +165,13 @@ fn outcome_of(written: io::Result<()>) -> Outcome {
     let Err(error) = written else {
         return Outcome::Passed;
     };
+    // The process lacks descriptors or memory, which says nothing about the disk.
+    if matches!(
+        Errno::from_io_error(&error),
+        Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)
+    ) {
+        return Outcome::Suspect;
+    }
     match error.kind() {
         // A full disk still serves reads, and status reports its space.
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Outcome::Passed,
@@ -246,6 +254,14 @@ mod tests {
         fs::create_dir(rig.folder.path()).unwrap();
         assert_eq!(rig.confirm().await, Ok(()));
         assert_eq!(rig.count(3).await, 0);
+    }
+
+    #[test]
+    fn a_shortage_in_the_process_is_no_disk_fault() {
+        for errno in [Errno::MFILE, Errno::NFILE, Errno::NOMEM] {
+            assert_eq!(outcome_of(Err(errno.into())), Outcome::Suspect);
+        }
+        assert!(matches!(outcome_of(Err(Errno::IO.into())), Outcome::Failed(_)));
     }
 
     #[tokio::test(start_paused = true)]
