@@ -17,9 +17,19 @@ const DAY: Duration = Duration::from_hours(24);
 /// A run saves its position only at its end, so a short period is divided too.
 const FEWEST_SCRUB_RUNS: u32 = 30;
 
-pub(super) fn build(root: &RootKeys) -> MaintenanceSettings {
+pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> MaintenanceSettings {
     let rebalance = &root.rebalance;
     let integrity = &root.integrity;
+    let interval = scrub_interval(*integrity.scrubber_interval, *integrity.scrubber_period);
+    if *integrity.enabled
+        && integrity.scrubber_interval.is_given()
+        && interval != *integrity.scrubber_interval
+    {
+        findings.warning(
+            integrity.scrubber_interval.path(),
+            "equals the default, which `scrubber_period` lengthens up to a day; omit it, or set another value such as `9m`",
+        );
+    }
     let bounded = |count: usize, default, max: usize| if count == 0 { default } else { count.min(max) };
     MaintenanceSettings {
         rebalance: RebalanceSettings {
@@ -31,11 +41,7 @@ pub(super) fn build(root: &RootKeys) -> MaintenanceSettings {
             bytes_per_sec: rebalance.bytes_per_sec.filter(|rate| *rate > 0),
         },
         scrub: ScrubSettings {
-            interval: Some(scrub_interval(
-                *integrity.scrubber_interval,
-                *integrity.scrubber_period,
-            ))
-            .filter(|interval| *integrity.enabled && !interval.is_zero()),
+            interval: Some(interval).filter(|interval| *integrity.enabled && !interval.is_zero()),
             batch_size: bounded(*integrity.scrubber_batch_size, 100, 10_000),
             mode: *integrity.scrubber_mode,
         },

@@ -203,7 +203,7 @@ fn cluster(
         allowances: provider_options::allowances(root, findings),
         size_limits: provider_options::size_limits(root, findings),
         bucket_policies: maintenance::bucket_policies(root, &backends, findings),
-        maintenance: maintenance::build(root),
+        maintenance: maintenance::build(root, findings),
         automation: automation::build(root, findings),
         blocks_public_access: *root.block_public_access,
         features: features

@@ -332,6 +332,23 @@ fn a_scrub_period_without_an_interval_runs_daily() {
 }
 
 #[test]
+fn a_given_scrub_interval_is_not_lengthened_silently() {
+    for (keys, warns) in [
+        ("scrubber_period: 720h, scrubber_interval: 10m", true),
+        ("scrubber_period: 720h, scrubber_interval: 9m", false),
+        ("scrubber_period: 720h", false),
+        ("scrubber_interval: 10m", false),
+    ] {
+        let loaded = minimal(&format!("integrity: {{enabled: true, {keys}}}"));
+        let has_warning = loaded
+            .warnings
+            .iter()
+            .any(|warning| warning.path == "integrity.scrubber_interval");
+        assert_eq!(has_warning, warns, "{keys}");
+    }
+}
+
+#[test]
 fn off_is_stored_as_zero_for_older_nodes() {
     let with = |value: &str| {
         let yaml = format!(
