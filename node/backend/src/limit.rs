@@ -130,13 +130,14 @@ impl<B: Backend> Limit<B> {
     }
 
     async fn slot(&self, operation: Operation, user: Option<Arc<str>>) -> Result<Slot> {
-        if let Ok(signal) = PREEMPT.try_with(Arc::clone) {
+        while let Ok(signal) = PREEMPT.try_with(Arc::clone) {
             if let Some(slot) = self.spare_slot(&signal, user.as_ref()) {
                 return Ok(slot);
             }
             // An error would count against the backend's health.
             signal.notify_one();
-            return std::future::pending().await;
+            // A request that outlives the work, as the loser of a hedge does, goes on to the queue.
+            tokio::task::yield_now().await;
         }
         if let Some(slot) = self.free_slot(user.as_ref()) {
             return Ok(slot);

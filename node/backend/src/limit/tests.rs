@@ -57,3 +57,13 @@ async fn a_wait_in_the_queue_is_no_response_time() {
     assert_eq!(time, Duration::ZERO);
     assert!(queued.is_set());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_outlives_preempted_work_finishes() {
+    let limit = limit(1);
+    let held = limit.slot(Operation::Get, None).await.unwrap();
+    let mut request = Box::pin(limit.slot(Operation::Get, None));
+    assert!(preemptible(&mut request).await.is_none());
+    drop(held);
+    assert!(timeout(WAIT, request).await.unwrap().is_ok());
+}

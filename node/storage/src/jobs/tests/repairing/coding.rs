@@ -3,6 +3,7 @@
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
+use futures_util::StreamExt as _;
 use node_backend::fault::Faulty;
 use node_backend::limit::{Limit as Limited, LimitOptions};
 use node_backend::{Body, KeyPrefix};
@@ -20,6 +21,7 @@ use super::maintenance::run;
 use super::walking::set_state;
 use super::*;
 use crate::replicas::{Attachment, Destination, commit, shard_layout};
+use crate::testing::collect;
 
 pub(super) const CODING: Coding = Coding { data: 3, parity: 2 };
 /// Two stripes, of which the second is short.
@@ -440,6 +442,33 @@ async fn limit_connections(world: &World, limit: usize) {
         attached.await.unwrap();
         world.attached.share_connections(&listed.name, limit);
     }
+}
+
+#[tokio::test]
+async fn read_ahead_yields_its_connections() {
+    const BLOB: usize = 64 << 10;
+    let world = World::with(Options {
+        blob_bytes: BLOB as u64,
+        ..Options::default()
+    })
+    .await;
+    let content = bytes(1, 8 * BLOB);
+    world.put("k", &content).await.unwrap();
+    limit_connections(&world, 4).await;
+    world.change_policy(|policy| policy.backends[0].is_provider = true);
+    let mut paused = world.open("k", 0..u64::MAX).await.unwrap();
+    let mut received = Vec::new();
+    // The second blob starts the read-ahead, which takes every free connection.
+    while received.len() <= BLOB {
+        received.extend_from_slice(&paused.next().await.unwrap().unwrap());
+    }
+    tokio::task::yield_now().await;
+    let other = Box::pin(async { collect(world.open("k", 0..u64::MAX).await.unwrap()).await });
+    let other = tokio::time::timeout(std::time::Duration::from_secs(30), other).await;
+    assert!(other.unwrap().unwrap()[..] == content[..]);
+    received.extend_from_slice(&collect(paused).await.unwrap());
+    assert!(received == content[..]);
+    world.shutdown().await;
 }
 
 /// With four connections, each piece of the long blob is read in two windows.
