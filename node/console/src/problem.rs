@@ -70,7 +70,7 @@ impl From<Error> for Problem {
             }
             Error::SlowDown { .. } => Self::new(
                 StatusCode::TOO_MANY_REQUESTS,
-                "Your request rate is used up. Try again in a moment.",
+                "Your request rate or your share of this node is used up. Try again in a moment.",
             ),
             Error::Unavailable { .. } => Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,

@@ -9,6 +9,7 @@ mod notifications;
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use api_s3::documents::Permission;
 use api_s3::port::{
@@ -27,6 +28,7 @@ use hyper::body::Incoming;
 use node_identity::grants::CONSOLE_ADMIN;
 use node_storage::metadata::RequestView;
 use node_storage::objects::{BucketRights, Gateway, GatewayParts};
+use raft_trace::requester::Requester;
 use raft_types::records::AclGrant;
 
 use crate::reply::Reply;
@@ -129,8 +131,20 @@ impl Store {
         self.gateway().admit(&self.caller)
     }
 
+    /// Charges a response of unknown length to the user's share of the connections, until the result is dropped.
+    pub(crate) fn admit_transfer(&self) -> Result<Requester, Error> {
+        let requester = Requester::current();
+        requester.set_user(Arc::clone(self.caller.user()));
+        if !requester.admit_body(u64::MAX) {
+            let retry_after = Duration::from_secs(1);
+            return Err(Error::SlowDown { retry_after });
+        }
+        Ok(requester)
+    }
+
     /// Sends a request to the S3 service, which logs it.
-    pub(crate) async fn send(&self, request: Request<Incoming>) -> Reply {
+    pub(crate) async fn send(&self, mut request: Request<Incoming>) -> Reply {
+        request.extensions_mut().insert(Requester::current());
         Box::pin(self.shared.s3.handle_as(self.caller.clone(), request))
             .await
             .map(BodyExt::boxed_unsync)

@@ -49,14 +49,15 @@ pub(crate) async fn download(context: &ConsoleContext<'_>) -> Result<Reply, Prob
         skipped: folder_of(prefix).len(),
         keys: Selection::of(&context.params).keys(context).await?,
     };
+    let requester = context.store.admit_transfer()?;
     let (sender, mut receiver) = mpsc::channel(1);
     // Ends at its next send once the response is dropped. An error breaks the connection.
-    tokio::spawn(async move {
+    tokio::spawn(requester.scope(async move {
         if let Err(error) = archive.write(&sender).await {
             tracing::info!(%error, "a folder download broke off");
             let _ = sender.send(Err(Error::Internal)).await;
         }
-    });
+    }));
     let body =
         StreamBody::new(stream::poll_fn(move |context| receiver.poll_recv(context)).map_ok(Frame::data));
     let mut response = reply(StatusCode::OK, "application/zip", "").map(|_| body.boxed_unsync());

@@ -141,11 +141,14 @@ pub(super) async fn answer<S: S3Surface>(
         (None, None) => timeout(shared.start_wait, shared.surface.wait()).await.ok(),
         (_, surface) => surface,
     };
+    // Whole milliseconds, so that a request that was admitted at once reports no wait.
+    let waited = Duration::from_millis(arrived.elapsed().as_millis() as u64);
+    let requester = Requester::new(Some(Arc::clone(&shared.transfers)), waited);
     let mut response = match (own, surface) {
         (Some(own), _) => own.map(|body| AnswerBody::own(body, in_flight)),
         (None, _) if let Some(client) = shared.routes.console_client(peer, &request) => {
             let counted = RequestGuard::new(shared.counters.in_flight(request.method()), slot);
-            let response = Box::pin(shared.routes.answer_console(client, request)).await;
+            let response = Box::pin(requester.scope(shared.routes.answer_console(client, request))).await;
             if response.status().is_success() {
                 answered = Responder::Surface;
             }
@@ -172,9 +175,6 @@ pub(super) async fn answer<S: S3Surface>(
             let path = request.uri().clone();
             request.extensions_mut().insert(id);
             request.extensions_mut().insert(client);
-            // Whole milliseconds, so that a request that was admitted at once reports no wait.
-            let waited = Duration::from_millis(arrived.elapsed().as_millis() as u64);
-            let requester = Requester::new(Some(Arc::clone(&shared.transfers)), waited);
             request.extensions_mut().insert(requester);
             let connection = shared
                 .routes

@@ -262,6 +262,28 @@ async fn full_server_evicts_idle_connections() {
     assert_eq!(busy.answer().await.body, b"released");
 }
 
+#[tokio::test]
+async fn one_user_gets_three_quarters_of_the_connections() {
+    let running = start(ServerOptions {
+        max_connections: 8,
+        ..LONG_TIMEOUTS
+    });
+    let mut transfers = Vec::new();
+    for _ in 0..6 {
+        let mut client = Raw::connect(running.address).await;
+        client.send("GET /transfer?ann HTTP/1.1\r\nHost: a\r\n\r\n").await;
+        running.surface.held.acquire().await.unwrap().forget();
+        transfers.push(client);
+    }
+    let mut last = Raw::connect(running.address).await;
+    assert_eq!(last.get("/transfer?ann").await.body, b"refused");
+    running.surface.release.add_permits(7);
+    for client in &mut transfers {
+        assert_eq!(client.answer().await.body, b"released");
+    }
+    assert_eq!(last.get("/transfer?ann").await.body, b"released");
+}
+
 /// A connection limit low enough for a test to reach.
 const FEW_SLOTS: ServerOptions = ServerOptions {
     max_connections: 40,

@@ -16,6 +16,7 @@ use http_body::{Body, Frame};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::service::Service;
+use raft_trace::requester::Requester;
 use tokio::sync::Semaphore;
 
 use crate::http::BoxError;
@@ -27,6 +28,7 @@ pub(super) const REFUSAL: &str = "<Error><Code>AccessDenied</Code><Message>Not f
 /// Serves by path:
 /// - `/echo` responds with the body;
 /// - `/hold` waits until it is released;
+/// - `/transfer` does so too, if the user in its query may begin a long transfer;
 /// - `/wait` gives up its slot, and waits until the server drains;
 /// - `/panic` panics;
 /// - `/broken` panics in its body;
@@ -113,6 +115,12 @@ impl Service<Request<Incoming>> for TestSurface {
     }
 }
 
+fn admit_transfer(request: &Request<Incoming>) -> bool {
+    let requester = request.extensions().get::<Requester>().unwrap();
+    requester.set_user(request.uri().query().unwrap().into());
+    requester.admit_body(u64::MAX)
+}
+
 impl TestSurface {
     async fn answer(self, request: Request<Incoming>) -> TestBody {
         match request.uri().path() {
@@ -120,7 +128,8 @@ impl TestSurface {
                 Ok(body) => TestBody::Whole(Full::new(body.to_bytes())),
                 Err(error) => TestBody::text(format!("broken: {error}")),
             },
-            "/hold" => {
+            "/transfer" if !admit_transfer(&request) => TestBody::text("refused"),
+            "/hold" | "/transfer" => {
                 self.held.add_permits(1);
                 self.release.acquire().await.unwrap().forget();
                 TestBody::text("released")
