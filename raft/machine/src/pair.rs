@@ -1,17 +1,17 @@
 //! Queries over the site pair. See [`raft_types::pair`].
 
-use raft_types::current::{Feature, Table};
+use raft_types::current::{Command, Feature, Table};
 use raft_types::keys::KeyRange;
 use raft_types::pair::catalog::{MirroredKey, MirroredRecord};
-use raft_types::pair::removals::{Removal, UnsentRemovalKey};
+use raft_types::pair::removals::{Removal, RemovalOrder, UnsentRemovalKey};
 use raft_types::pair::{PairKey, PairRecord};
-use raft_types::replication::SiteKey;
-use raft_types::rules::InPair;
-use raft_types::{BucketId, ClusterId};
+use raft_types::replication::{PendingKey, SiteKey};
+use raft_types::rules::{InPair, JobRow};
+use raft_types::{BucketId, ClusterId, Record};
 
 use crate::fault::Fault;
 use crate::port::ReadTables;
-use crate::{queries, rows};
+use crate::{job_rows, queries, rows};
 
 /// This cluster's side of its pair.
 pub fn get(tables: &impl ReadTables) -> Result<Option<PairRecord>, Fault> {
@@ -104,4 +104,28 @@ pub fn removals_of(
 ) -> Result<Vec<(UnsentRemovalKey, Removal)>, Fault> {
     let range = KeyRange::under(Table::UnsentRemovals, &bucket);
     rows::page(tables, &range, None, limit)
+}
+
+/// The exceptions to the order of a bucket's removals. A refusal counts while its version is being tried.
+pub fn removal_order(tables: &impl ReadTables, bucket: BucketId) -> Result<RemovalOrder, Fault> {
+    let stored = job_rows::read(tables, JobRow::RemovalOrder(bucket), RemovalOrder::decode)?;
+    let mut order = stored.unwrap_or_default();
+    if let Some(version) = order.refused
+        && rows::get(tables, &PendingKey { bucket, version })?.is_none_or(|row| row.failure.is_some())
+    {
+        order.refused = None;
+    }
+    Ok(order)
+}
+
+/// The command that stores them. `None` if they are unchanged, and below feature level 9.
+pub fn set_removal_order(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    order: RemovalOrder,
+) -> Result<Option<Command>, Fault> {
+    if order == removal_order(tables, bucket)? || !queries::has_feature(tables, Feature::OrderedRemovals)? {
+        return Ok(None);
+    }
+    job_rows::replace(tables, JobRow::RemovalOrder(bucket), order.encode()).map(Some)
 }

@@ -13263,7 +13263,7 @@ pub struct SiteBucket {
     pub pending: u64,
     #[prost(uint64, optional, tag = "4")]
     pub compared_ms: ::core::option::Option<u64>,
-    /// The standby has every version that was written before this time.
+    /// The standby serves every replicable object that the primary had at this time, or a later version.
     #[prost(uint64, optional, tag = "5")]
     pub complete_until_ms: ::core::option::Option<u64>,
 }

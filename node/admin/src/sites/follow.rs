@@ -21,7 +21,9 @@ use tokio::time::timeout;
 
 use super::channel::Channel;
 use super::control::{self, refused};
-use super::{catalog, channel, demotion, local_settings, pairing, removals, status, switching};
+use super::{
+    catalog, channel, completeness, demotion, frontier, local_settings, pairing, removals, status, switching,
+};
 use crate::administrator::Administrator;
 use crate::service::{AdminService, fault};
 
@@ -51,6 +53,7 @@ impl Administrator {
     /// The tasks keep `self` alive.
     pub fn follow_site(self: Arc<Self>, tasks: &mut BackgroundTasks) {
         tasks.spawn(ExchangeWithSite(Arc::clone(&self)));
+        tasks.spawn(frontier::SendFrontiers::new(Arc::clone(&self)));
         tasks.spawn(EndOverdueSwitch(self));
     }
 }
@@ -172,6 +175,7 @@ async fn serve(service: &AdminService, caller: &Caller, request: SiteRequest) ->
         _ if !is_link => return Err(denied()),
         SiteRequest::LocalSettings => return Ok(local_settings::read(service)?.encode()),
         SiteRequest::Catalog(body) => return catalog::serve(service, &pair, body).boxed().await,
+        SiteRequest::Completeness(body) => return completeness::serve(service, &pair, body).boxed().await,
         SiteRequest::Removals(body) => return removals::serve(service, &pair, body).boxed().await,
     };
     let notes = match (request, is_link) {

@@ -2,11 +2,14 @@
 
 mod catalog;
 mod channel;
+mod completeness;
 mod control;
 mod demotion;
 mod follow;
+mod frontier;
 mod local_settings;
 mod pairing;
+mod removal_order;
 mod removals;
 mod status;
 mod switching;

@@ -6,26 +6,22 @@ use api_admin::port::Error;
 use api_s3::documents::replication::ReplicationRules;
 use bytes::Bytes;
 use futures_util::FutureExt;
-use node_storage::replication::{Link, is_retried, wake_command};
+use node_storage::replication::{Link, wake_command};
 use raft::View;
 use raft_machine::{Fault, history, pair, queries, replication};
-use raft_types::current::{DeleteResult, DocumentKind, Outcome, Rejection};
+use raft_types::current::{Command, DeleteResult, DocumentKind, Outcome, Rejection};
 use raft_types::pair::control::ControlRequest;
 use raft_types::pair::peer::SiteRequest;
 use raft_types::pair::removals::{MAX_REMOVALS, QueueEdit, QueueEdits, Removal, Removals, UnsentRemovalKey};
 use raft_types::pair::{PairChange, PairRecord};
 use raft_types::records::{BucketRecord, TransferPhase, TransferRecord};
-use raft_types::replication::{PendingRecord, Role};
+use raft_types::replication::Role;
 use raft_types::{BucketId, ObjectKey, Record, VersionId};
 
 use super::channel::Channel;
-use super::control;
+use super::removal_order::{self, STEP};
+use super::{catalog, completeness, control, frontier};
 use crate::service::{AdminService, fault};
-
-/// The removals of each bucket that one step reads, and the failed versions that it passes over.
-const STEP: usize = 4096;
-
-type Rows = Vec<(UnsentRemovalKey, Removal)>;
 
 /// The reason for each bucket that the pair will not cover.
 pub(super) fn uncovered(
@@ -128,7 +124,7 @@ pub(super) async fn compare(service: &AdminService) -> Result<(), Error> {
     Ok(())
 }
 
-fn covered(view: &View) -> Result<Vec<BucketId>, Error> {
+pub(super) fn covered(view: &View) -> Result<Vec<BucketId>, Error> {
     let mut sites = replication::sites(view).map_err(fault)?;
     sites.retain(|(_, site)| site.is_covered());
     Ok(sites.into_iter().map(|(id, _)| id).collect())
@@ -178,11 +174,14 @@ pub(super) async fn send(service: &AdminService, channel: &Channel) -> Result<Ve
 }
 
 async fn send_bucket(service: &AdminService, channel: &Channel, bucket: BucketId) -> Result<(), Error> {
-    let read = move |view: &View| plan(view, bucket).map_err(fault);
-    let (due, obsolete) = service.query(read).await?;
-    dequeue(service, &obsolete).await?;
+    let now = service.metadata.agreed_now();
+    let read = move |view: &View| removal_order::plan(view, bucket, now).map_err(fault);
+    let plan = service.query(read).await?;
+    dequeue(service, &plan.obsolete).await?;
+    store_order(service, plan.new_order).await?;
+    frontier::send(channel, &plan.frontiers).await?;
     let mut locked = BTreeSet::<ObjectKey>::new();
-    for rows in due.chunks(MAX_REMOVALS) {
+    for rows in plan.due.chunks(MAX_REMOVALS) {
         let mut rows = rows.to_vec();
         rows.retain(|(_, removal)| !locked.contains(&removal.key));
         let request = Removals {
@@ -204,32 +203,22 @@ async fn send_bucket(service: &AdminService, channel: &Channel, bucket: BucketId
     }
 }
 
-/// The removals of a bucket to send now, and those to discard. Role and period come from the same view as the rows.
-fn plan(view: &View, bucket: BucketId) -> Result<(Rows, Rows), Fault> {
-    let sender = pair::get(view)?.filter(|pair| pair.state.sends());
-    let period = sender.map(|pair| pair.period);
-    let site = replication::site(view, bucket)?.unwrap_or_default();
-    let pending = replication::pending(view, bucket, None, STEP.min(site.failed as usize) + 1)?;
-    let is_queue_known = !replication::is_comparing(view, &site)?
-        && (site.pending == site.failed || pending.iter().any(|(_, row)| row.failure.is_none()));
-    let mut due = Vec::new();
-    let mut obsolete = Vec::new();
-    for (row, removal) in pair::removals_of(view, bucket, STEP)? {
-        // Earlier uploads go first, because they may hold the removed data in a new form.
-        let precedes = |(version, upload): &(VersionId, PendingRecord)| {
-            let holds_key = |failure: &str| upload.key == removal.key && is_retried(failure);
-            *version < row.position && upload.failure.as_deref().is_none_or(holds_key)
-        };
-        let is_due = is_queue_known && !pending.iter().any(precedes);
-        if period != Some(removal.period)
-            || (is_due && replication::entry_by_origin(view, bucket, &removal.key, removal.origin)?.is_some())
-        {
-            obsolete.push((row, removal));
-        } else if is_due {
-            due.push((row, removal));
-        }
+/// Lets the queued removals follow their earlier uploads, because a busy bucket may never close its gaps.
+pub(super) async fn stop_waiting_for_gaps(service: &AdminService) -> Result<(), Error> {
+    for id in service.query(covered).await? {
+        let read = move |view: &View| removal_order::release(view, id).map_err(fault);
+        store_order(service, service.query(read).await?).await?;
     }
-    Ok((due, obsolete))
+    Ok(())
+}
+
+/// The next step repeats a command that has lost against a concurrent one.
+async fn store_order(service: &AdminService, command: Option<Command>) -> Result<(), Error> {
+    let Some(command) = command else { return Ok(()) };
+    match service.change_bucket(command).boxed().await {
+        Ok(_) | Err(Error::Changed(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Applies the primary's removals, and responds with those that a lock refuses.
@@ -240,13 +229,21 @@ pub(super) async fn serve(service: &AdminService, pair: &PairRecord, request: By
     let Outcome::Deleted(deletions) = execute(service, PairChange::Remove(batch.clone())).await? else {
         return Err(Error::Internal("the removals have no results".to_owned()));
     };
+    if deletions
+        .results
+        .contains(&DeleteResult::Rejected(Rejection::Changed))
+    {
+        // An unsent version has left the queue. The primary must find it before it hands over.
+        let (_, channel) = control::connect(service).await?;
+        control::call(&channel, ControlRequest::Compare).await?;
+    }
     let locked = DeleteResult::Rejected(Rejection::Locked);
     let mut results = deletions.results.iter();
     batch.removals.retain(|_| results.next() == Some(&locked));
     Ok(batch.encode())
 }
 
-fn require_standby(pair: &PairRecord) -> Result<(), Error> {
+pub(super) fn require_standby(pair: &PairRecord) -> Result<(), Error> {
     if !pair.state.receives() {
         let why = "only the standby does this; see `holdfast admin site status`";
         return Err(Error::Refused(why.to_owned()));
@@ -262,22 +259,30 @@ pub(super) async fn resolve(
     keeps: bool,
 ) -> Result<(), Error> {
     require_standby(pair)?;
-    let mut problems = Vec::new();
-    for id in service.query(covered).await? {
+    if !keeps {
+        completeness::forget(service).boxed().await?;
+    }
+    let deleted = catalog::deleted::resolve(service, pair, channel, keeps)
+        .boxed()
+        .await?;
+    let mut problems = deleted.problems;
+    let mut remaining = service.query(covered).await?;
+    remaining.retain(|id| !deleted.buckets.contains(id));
+    for id in remaining {
         let resolved = async {
             let link = Link::open(&service.gateway, id).boxed().await?;
             link.resolve_extras(keeps).boxed().await
         };
-        let problem = match resolved.await {
-            Ok(0) => continue,
-            Ok(locked) => format!("{locked} versions are locked; use `--versions keep`"),
-            Err(error) => error.to_string(),
-        };
+        let Err(problem) = resolved.await else { continue };
         let record = queries::bucket(&service.metadata.local(), id).map_err(fault)?;
         problems.extend(record.map(|record| format!("bucket {}: {problem}", record.name)));
     }
     let asked = control::call(channel, ControlRequest::Compare).await;
     problems.extend(asked.err().map(|error| error.to_string()));
+    if !keeps {
+        // Until that request, the primary may have counted on discarded versions.
+        completeness::forget(service).boxed().await?;
+    }
     if problems.is_empty() {
         return Ok(());
     }

@@ -75,6 +75,7 @@ async fn switch(
         return waiting(service, why, options.is_comparing).await;
     }
     if let Some(why) = status::unsent_removals(service, MAX_UNSENT_REMOVALS)? {
+        removals::stop_waiting_for_gaps(service).boxed().await?;
         return waiting(service, why, false).await;
     }
     if !options.is_comparing {
@@ -118,10 +119,11 @@ async fn drain(
 ) -> Result<(), Error> {
     loop {
         let catalog = catalog_delay(service, pair, channel).await;
+        send_removals(service, channel).await?;
+        // Read first, because a removal can request a comparison before it leaves the queue.
+        let removal = status::unsent_removals(service, 0)?;
         let buckets = covered(service, pair).await?;
         let queue = queue_delay(&buckets, |bucket| bucket.shown.pending > 0)?;
-        send_removals(service, channel).await?;
-        let removal = status::unsent_removals(service, 0)?;
         match queue.or(removal).or(catalog) {
             Some(why) => *delay = why,
             None => return check_standby(service, pair, channel).await,

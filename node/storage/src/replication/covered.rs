@@ -1,16 +1,15 @@
 //! What only the link of a site pair does.
 
-use raft_machine::replication;
+use raft_machine::{pair, replication};
 use raft_types::ObjectKey;
-use raft_types::current::{DeleteResult, Outcome, Rejection};
 use raft_types::pair::PairChange;
-use raft_types::pair::removals::{QueueEdit, QueueEdits, Removal, Removals};
+use raft_types::pair::removals::{QueueEdit, QueueEdits, Removal};
 use raft_types::records::VersionName;
 use raft_types::replication::{Progress, TrackedRecord};
 
 use super::listing::Walk;
 use super::send::Item;
-use super::{Error, Link};
+use super::{Discard, Error, Link};
 
 impl Link {
     fn removal(&self, key: &ObjectKey, tracked: &TrackedRecord) -> Result<Removal, Error> {
@@ -51,11 +50,23 @@ impl Link {
             .await
     }
 
-    /// Queues the versions that the peer lacks, or moves them into history. Returns how many stay because of a lock.
-    pub async fn resolve_extras(&self, keeps: bool) -> Result<u64, Error> {
-        let metadata = &self.gateway.parts.metadata;
+    /// Lets the bucket's removals overtake this version, because they may free the space for it.
+    pub(super) async fn record_full_standby(&self, item: &Item) -> Result<(), Error> {
+        let view = self.gateway.parts.metadata.local();
+        let mut order = pair::removal_order(&view, self.bucket)?;
+        order.refused = order.refused.or(Some(item.entry.version()));
+        let command = pair::set_removal_order(&view, self.bucket, order)?;
+        if let Some(command) = command.filter(|_| self.is_mirror()) {
+            // Parallel uploads race for the row, and the next refusal tries again.
+            let _ = self.execute(command).await;
+        }
+        Ok(())
+    }
+
+    /// Queues the versions that the peer lacks, or moves them into history. Fails at the end if locks have kept some.
+    pub async fn resolve_extras(&self, keeps: bool) -> Result<(), Error> {
+        let mut discard = Discard::new(&self.gateway, self.bucket, self.period())?;
         let mut walk = Walk::new(self, None);
-        let mut locked = 0;
         while let Some(key) = walk.next_key().await? {
             if let Some(problem) = &key.problem {
                 return Err(Error::bucket(format!("{:?}: {problem}", key.key.as_str())));
@@ -64,17 +75,10 @@ impl Link {
                 if replica.is_none() && keeps {
                     self.mark(&[local.mark(Progress::Missing)]).await?;
                 } else if replica.is_none() {
-                    let removals = vec![self.removal(&key.key, &local.tracked)?];
-                    let now = metadata.agreed_now();
-                    let command = PairChange::Remove(Removals { removals, now }).command();
-                    let results = match metadata.execute(command).await {
-                        Ok(Outcome::Deleted(deletions)) => deletions.results,
-                        other => return Err(Error::bucket(format!("cannot discard a version: {other:?}"))),
-                    };
-                    locked += u64::from(results.contains(&DeleteResult::Rejected(Rejection::Locked)));
+                    discard.remove(std::slice::from_ref(&local.listed)).await?;
                 }
             }
         }
-        Ok(locked)
+        discard.finish()
     }
 }

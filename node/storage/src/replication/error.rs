@@ -14,6 +14,8 @@ pub struct Error {
     pub(crate) scope: Scope,
     text: String,
     is_denied: bool,
+    /// Whether the destination has no space.
+    pub(super) is_full: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +39,7 @@ impl Error {
             scope,
             text: text.into(),
             is_denied: false,
+            is_full: false,
         }
     }
 
@@ -68,6 +71,7 @@ impl From<node_backend::Error> for Error {
         };
         Self {
             is_denied: matches!(error.kind(), ErrorKind::Denied),
+            is_full: matches!(error.kind(), ErrorKind::Full),
             ..Self::new(scope, chain(&error))
         }
     }

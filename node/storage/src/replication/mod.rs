@@ -5,6 +5,7 @@
 
 mod compare;
 mod covered;
+mod discard;
 mod error;
 mod failure;
 mod hold;
@@ -18,6 +19,7 @@ mod status;
 mod unqueue;
 mod verify;
 
+pub use discard::Discard;
 pub use error::Error;
 pub(crate) use error::Scope;
 pub(crate) use failure::Failure;

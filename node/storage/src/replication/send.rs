@@ -111,6 +111,10 @@ impl Link {
         };
         Box::pin(self.repeat_removal(item)).await?;
         match sent {
+            Err(error) if error.is_full => {
+                Box::pin(self.record_full_standby(item)).await?;
+                Err(error)
+            }
             Err(error) if error.scope == Scope::Gone && item.tracked.remote.is_some() => {
                 Ok(Progress::Skipped)
             }

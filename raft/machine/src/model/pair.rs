@@ -113,7 +113,7 @@ impl Model {
             .find(|entry| removal.is_null && entry.is_null() && self.tracking(bucket, entry).rank() <= rank);
         let named = self.entry_with_origin(bucket, key, removal.origin);
         let Some(entry) = named.or(earlier_null).cloned() else {
-            return Ok(DeleteResult::Rejected(Rejection::NoSuchVersion));
+            return Ok(DeleteResult::Rejected(self.withhold_null(bucket, removal)));
         };
         self.protect(bucket)?;
         if let Some(object) = as_object(&entry)
@@ -145,6 +145,20 @@ impl Model {
             removed_marker: as_object(&entry).is_none(),
             marker: None,
         }))
+    }
+
+    /// A null object that was written here leaves the queue if the other site has deleted its predecessor.
+    fn withhold_null(&mut self, bucket: BucketId, removal: &Removal) -> Rejection {
+        let applies = self.has(Feature::OrderedRemovals) && removal.is_null && removal.expired.is_none();
+        let own = self
+            .entries(bucket, &removal.key)
+            .iter()
+            .find(|entry| applies && entry.is_null() && self.tracking(bucket, entry).received.is_none());
+        let Some(version) = own.and_then(as_object).map(|object| object.version) else {
+            return Rejection::NoSuchVersion;
+        };
+        self.site_mut(bucket).queued.remove(&version);
+        Rejection::Changed
     }
 
     /// The version keeps everything but its content.

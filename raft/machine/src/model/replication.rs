@@ -1,8 +1,8 @@
 //! Bucket replication: roles, the origin of each version, and what a standby receives.
 //!
-//! The model pairs only empty buckets. It has no rules, and therefore no queue of versions to send.
+//! The model pairs only empty buckets. It has no rules and no sender, so only covered buckets queue versions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_types::commands::{AbortUpload, Acl, ChangeObject, ObjectChange, TagSet};
 use raft_types::current::{Feature, Outcome, Rejection};
@@ -27,6 +27,10 @@ pub(super) struct Site {
     pub(super) is_protected: bool,
     /// Every version and delete marker of the bucket.
     pub(super) tracked: BTreeMap<VersionId, TrackedRecord>,
+    /// The versions of a covered bucket that were written or changed here.
+    pub(super) queued: BTreeSet<VersionId>,
+    /// The index of the last entry that removed one of them.
+    pub(super) last_gap: Option<u64>,
     /// The public id of every version that the bucket has had.
     pub(super) public: BTreeMap<VersionId, VersionId>,
     /// The origin time of every version that has ever arrived.
@@ -124,6 +128,7 @@ impl Model {
         let Some(identity) = &self.identity else {
             return Ok(());
         };
+        let records_gaps = self.has(Feature::OrderedRemovals);
         self.sites.retain(|bucket, _| self.buckets.contains_key(bucket));
         for (bucket, site) in &mut self.sites {
             let later = site.arrivals.iter().map(|time| time.plus_millis(1));
@@ -142,6 +147,9 @@ impl Model {
                     }
                     None => MillisUtc(0),
                 };
+                if site.is_covered && !known.contains_key(&version) {
+                    site.queued.insert(version);
+                }
                 let tracked = match known.remove(&version) {
                     Some(tracked) => tracked,
                     None if site.is_standby => return Err(Rejection::Standby.into()),
@@ -159,6 +167,11 @@ impl Model {
                 };
                 previous = Some(tracked.clone());
                 site.tracked.insert(version, tracked);
+            }
+            for gone in known.keys() {
+                if site.queued.remove(gone) && records_gaps {
+                    site.last_gap = Some(self.moment.index);
+                }
             }
             if site.is_covered {
                 let removed = known.values().map(|gone| gone.origin.time);
@@ -189,6 +202,7 @@ impl Model {
                 ObjectChange::Acl(_) => return Ok(outcome),
             };
             *revision = self.now.0.max(*revision + 1);
+            site.queued.extend(site.is_covered.then_some(command.version));
         }
         Ok(outcome)
     }

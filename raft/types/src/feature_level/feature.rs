@@ -134,6 +134,8 @@ features! {
     Teams since 8: "groups, grants, policies on users and the IAM API",
     /// History can be evicted up to one removed version, instead of a whole millisecond at a time.
     ExactEviction since 9: "a full backend evicts only as much of a batch delete as it needs",
+    /// Covered buckets record gaps in their queue, and a received removal takes an unsent null version off the queue.
+    OrderedRemovals since 9: "a standby's removals wait for a complete state, and unsent writes undo no delete",
     /// An Allow may name unknown actions, and notification rules can send MinIO's event names.
     ClientCompatibility since 9: "unknown actions in an `Allow`, and MinIO's `eventName`",
     /// A site pair remembers the history window that it replaces.

@@ -55,6 +55,9 @@ record! {
         10 => late_versions: u32,
         /// Whether the site pair has given it a protected history window.
         11 => is_protected: bool,
+        /// The position after the last gap in a covered bucket's queue: a version left it unsent, or joined it late.
+        /// The standby may never get all versions of an earlier state. Set from level 9.
+        12 => gap_end: Option<VersionId>,
     }
 }
 

@@ -2,6 +2,7 @@
 //! [`Feature::SitePairs`](crate::current::Feature::SitePairs).
 
 pub mod catalog;
+pub mod completeness;
 pub mod control;
 pub mod peer;
 pub mod removals;

@@ -21,6 +21,8 @@ choice! {
         3 => Removals(Bytes),
         /// Returns [`LocalSettings`]. 0.5.0 cannot decode it.
         10 => LocalSettings,
+        /// How far buckets are complete. Both sites need feature level 9.
+        11 => Completeness(Bytes),
     }
 }
 

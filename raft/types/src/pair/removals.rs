@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::codec::record;
+use crate::history::Point;
 use crate::keys::replication::Origin;
 use crate::keys::row::{Row, row};
 use crate::keys::table::Table;
@@ -71,5 +72,18 @@ record! {
         3 => version: VersionId,
         /// `None` deletes the row.
         4 => removal: Option<Removal>,
+    }
+}
+
+record! {
+    /// The exceptions to the order of a bucket's removals. Each names a position, so none applies to later work.
+    #[derive(Copy, Default)]
+    pub struct RemovalOrder {
+        /// The oldest removal that waits for a gap to close, and since when.
+        1 => waiting: Option<Point>,
+        /// Removals before this position wait only for earlier uploads.
+        2 => released_before: Option<VersionId>,
+        /// A version that the standby had no space for. While it is pending, removals overtake uploads.
+        3 => refused: Option<VersionId>,
     }
 }

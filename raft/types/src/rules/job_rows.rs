@@ -41,6 +41,10 @@ pub enum JobRow<'a> {
     CopiedLock(BucketId),
     /// The comparisons of a replicated bucket with its peer, and the requests to wake it.
     Comparisons(BucketId),
+    /// At a primary site, the exceptions to the order of a bucket's removals.
+    RemovalOrder(BucketId),
+    /// At a standby site, how far a bucket is complete.
+    Completeness(BucketId),
     /// The requests to check a directory for lost replicas, and the progress of the check.
     Recheck(BackendId),
     /// What the named work has spent of a backend's budgets this month.
@@ -89,6 +93,8 @@ impl<'a> JobRow<'a> {
             Self::MergedRewind => "rewind-clock".to_owned(),
             Self::CopiedLock(bucket) => format!("copied-lock/{bucket}"),
             Self::Comparisons(bucket) => format!("replication-wake/{bucket}"),
+            Self::RemovalOrder(bucket) => format!("removal-order/{bucket}"),
+            Self::Completeness(bucket) => format!("completeness/{bucket}"),
             Self::Recheck(backend) => format!("recheck/{backend}"),
             Self::Spending(work, backend) => format!("{work}-spending/{backend}"),
             Self::Marker(backend) => format!("marker-{backend}"),
@@ -114,6 +120,8 @@ impl<'a> JobRow<'a> {
             Self::MergedRewind,
             Self::CopiedLock(bucket),
             Self::Comparisons(bucket),
+            Self::RemovalOrder(bucket),
+            Self::Completeness(bucket),
             Self::Recheck(backend),
             Self::Spending(work, backend),
             Self::Marker(backend),
@@ -134,6 +142,8 @@ impl<'a> JobRow<'a> {
             Self::BackupPosition | Self::BackupOutage | Self::Marker(_) | Self::RecoveryHold => {
                 OnRecovery::Cleared
             }
+            // These name the positions or the incarnation that they apply to.
+            Self::RemovalOrder(_) | Self::Completeness(_) => OnRecovery::Kept,
             // The times of the recovered rows are relative to these. An old expiry clock only ends data later.
             Self::ExpiryClock | Self::LatestRewind | Self::MergedRewind => OnRecovery::Kept,
             // These name the incarnation, goal, lock or settings that they apply to, and their readers compare that.
@@ -165,6 +175,8 @@ impl<'a> JobRow<'a> {
             | Self::MarkerConflict => OnDamage::Fail,
             // It says which site was the primary, which decides a promotion.
             Self::Comparisons(_) => OnDamage::Fail,
+            // Removals then wait, and status claims nothing.
+            Self::RemovalOrder(_) | Self::Completeness(_) => OnDamage::Absent,
             // Copies then get the bucket's default retention.
             Self::CopiedLock(_) => OnDamage::Absent,
             // A later recovery then keeps only the access that both states give.
@@ -227,6 +239,8 @@ mod tests {
             (JobRow::MergedRewind, "rewind-clock"),
             (JobRow::CopiedLock(bucket), "copied-lock/5000000000"),
             (JobRow::Comparisons(bucket), "replication-wake/5000000000"),
+            (JobRow::RemovalOrder(bucket), "removal-order/5000000000"),
+            (JobRow::Completeness(bucket), "completeness/5000000000"),
             (JobRow::Recheck(backend), "recheck/12"),
             (JobRow::Spending("scrub", backend), "scrub-spending/12"),
             (

@@ -290,6 +290,12 @@ impl Site<'_> {
             ensure(put.replaces == item.stamp(), "it has just changed")?;
         }
         ensure(put.stamps.len() <= MAX_STAMPS, "it has too many stamps")?;
+        if new.is_none() && !gives_way && item.bucket.is_some() && item.is_local && item.row.is_local {
+            // This site has kept the bucket as its own. With these stamps, it can send it after a switch.
+            item.row.stamps = put.stamps;
+            self.commit(&mut item, Vec::new()).await?;
+            return Ok(Verdict::default());
+        }
         let has_revoked_key = keys(new).iter().any(|key| catalog.revoked.contains(&key.id));
         ensure(!has_revoked_key, "it has a key that the other site has revoked")?;
         let adopts = may_adopt(&catalog, &item, new).map_err(fault)?;

@@ -1,5 +1,6 @@
 //! Keeps the users, rights and bucket settings of paired sites equal. See `docs/reference/site-catalog.md`.
 
+pub(super) mod deleted;
 mod exchange;
 mod export;
 mod exposure;
@@ -80,7 +81,10 @@ pub(super) async fn sync(
         };
         match Box::pin(site.send(channel, put)).await {
             Err(error @ Error::Unavailable(_)) => return Err(error),
-            Err(error) => problems.push(problem(&other.name, error)),
+            Err(error) => {
+                Box::pin(site.offer_successor(channel, &other.name)).await?;
+                problems.push(problem(&other.name, error));
+            }
             Ok(true) => problems.push(problem(&other.name, DIFFERS)),
             Ok(false) => {}
         }
@@ -157,6 +161,7 @@ pub(super) async fn serve(service: &AdminService, pair: &PairRecord, request: By
             require(&service.metadata.local(), Feature::ClientCompatibility)?;
             Ok(RevisionRecord { index }.encode())
         }
+        CatalogRequest::CheckReuse(put) => Ok(Box::pin(site.check_reuse(put)).await?.encode()),
         CatalogRequest::Put(put) => Ok(Box::pin(site.receive(put)).await?.encode()),
         // Secrets travel only in requests to the stored endpoint.
         CatalogRequest::Resend(put) => {

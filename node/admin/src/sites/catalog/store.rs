@@ -85,6 +85,7 @@ impl Site<'_> {
             }
             _ if item.entry.as_ref() == new => Vec::new(),
             (Subject::Bucket(_), None) => {
+                super::deleted::check_deletable(catalog, item)?;
                 let delete = item.bucket.map(|bucket| DeleteBucket { bucket });
                 Vec::from_iter(delete.map(Command::DeleteBucket))
             }
@@ -223,10 +224,8 @@ impl Site<'_> {
         let record = found.await?.ok_or_else(|| invalid("it was just deleted"))?;
         let old = catalog.bucket(bucket, record).map_err(fault)?;
         let mut commands = Vec::new();
-        let is_reverted = new.versioning == Versioning::Off && old.versioning != Versioning::Off
-            || new.lock.is_none() && old.lock.is_some();
         let rule = "versioning and Object Lock cannot be turned off; enable them at both sites";
-        ensure(!is_reverted, rule)?;
+        ensure(!is_reverted(&old, new), rule)?;
         let changes_owner = new.owner != old.owner;
         if changes_owner {
             let set = SetBucketOwner::new(bucket, new.owner.clone());
@@ -276,6 +275,12 @@ impl Site<'_> {
         }
         Ok(commands)
     }
+}
+
+/// Whether `new` turns off versioning or Object Lock, which no bucket can.
+pub(super) fn is_reverted(old: &BucketEntry, new: &BucketEntry) -> bool {
+    new.versioning == Versioning::Off && old.versioning != Versioning::Off
+        || new.lock.is_none() && old.lock.is_some()
 }
 
 fn validate(name: &BucketName, bucket: &BucketEntry) -> Result<(), Error> {

@@ -22,7 +22,7 @@ impl Gateway {
         let site = replication::site(tables, bucket).map_err(state_fault)?;
         let mut sample =
             replication::pending(tables, bucket, None, REPORTED_VERSIONS).map_err(state_fault)?;
-        // A fail-over derives its complete-until time from these, and a comparison queues versions long after their write.
+        // A standby of 0.5.0 derives "complete until" from these, and a comparison queues versions long after their write.
         if raft_machine::pair::covering(tables, bucket)
             .map_err(state_fault)?
             .is_some()

@@ -1,7 +1,7 @@
 //! The buckets that a site pair covers. Their removals follow, into the standby's protected history.
 
 use raft_types::commands::{ChangeObject, ObjectChange};
-use raft_types::current::{DeleteResult, Deletions, DocumentKind, Outcome, Rejection};
+use raft_types::current::{DeleteResult, Deletions, DocumentKind, Feature, Outcome, Rejection};
 use raft_types::pair::removals::{MAX_REMOVALS, QueueEdit, Removal, Removals, UnsentRemovalKey};
 use raft_types::pair::{PairKey, PairRecord, SITE_USER};
 use raft_types::records::{ObjectRecord, VersionEntry, VersionName};
@@ -120,7 +120,7 @@ pub(in crate::apply) fn edit_queue<T: ReadTables>(
 }
 
 /// A missing version has the result `NoSuchVersion`. A locked one also holds up the later removals of its key, which
-/// could uncover it.
+/// could uncover it. An unsent null version that outranks the removed one stays, with the result `Changed`.
 pub(in crate::apply) fn remove_all<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     batch: &Removals,
@@ -142,7 +142,7 @@ pub(in crate::apply) fn remove_all<T: ReadTables>(
             remove(context, removal, batch.now)
         };
         results.push(match result {
-            Ok(gone) => DeleteResult::Gone(gone),
+            Ok(result) => result,
             Err(Stop::Reject(why @ (Rejection::Locked | Rejection::NoSuchVersion))) => {
                 locked.extend((why == Rejection::Locked).then_some(&removal.key));
                 DeleteResult::Rejected(why)
@@ -157,7 +157,7 @@ fn remove<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     removal: &Removal,
     now: MillisUtc,
-) -> Result<Gone, Stop> {
+) -> Result<DeleteResult, Stop> {
     let tables = &*context.tx;
     let key = &removal.key;
     let found = queries::bucket_by_name(tables, &removal.bucket)?;
@@ -171,6 +171,13 @@ fn remove<T: ReadTables>(
     let entry = required(entry, Rejection::NoSuchVersion)?;
     let tracked = replication::tracked(tables, bucket, entry.version(), entry.modified())?;
     if tracked.origin != removal.origin && tracked.rank() > Rank::new(removal.origin, removal.expired) {
+        // Clocks cannot tell whether this write or the other site's delete came last, so the admin decides.
+        let is_unsent = tracked.received.is_none() && tracked.remote.is_none();
+        let undoes_delete = matches!(entry, VersionEntry::Object(_)) && removal.expired.is_none();
+        if is_unsent && undoes_delete && queries::has_feature(tables, Feature::OrderedRemovals)? {
+            super::queue::withhold(context, bucket, entry.version())?;
+            return Ok(DeleteResult::Rejected(Rejection::Changed));
+        }
         return Err(Rejection::NoSuchVersion.into());
     }
     if history::needs_site_window(&*context.tx, bucket, &site)? {
@@ -189,7 +196,7 @@ fn remove<T: ReadTables>(
             change_attribute(context, bucket, key, object.version, lift)?;
         }
     }
-    remove_entry(context, &Place::new(bucket, &settings, key), &entry, true)
+    remove_entry(context, &Place::new(bucket, &settings, key), &entry, true).map(DeleteResult::Gone)
 }
 
 pub(super) fn remove_entry<T: ReadTables>(

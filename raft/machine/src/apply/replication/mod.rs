@@ -73,6 +73,8 @@ pub(super) fn change<T: ReadTables>(
             check_text(compared.instance.as_deref().unwrap_or_default())?;
             site.compared = Some(compared);
             site.is_repairing = false;
+            // A version that was removed before the comparison reached it was never queued.
+            queue::note_gap(context, &mut site)?;
         }
         _ if !receives => return Err(Rejection::NotStandby.into()),
         ReplicationChange::Write(write) => outcome = receive::write(context, bucket, &mut site, write)?,

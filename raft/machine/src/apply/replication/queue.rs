@@ -235,7 +235,37 @@ fn forget<T: ReadTables>(
                 origin: tracked.origin,
             });
         }
-        dequeue(context, site, &PendingKey { bucket, version })?;
+        if dequeue(context, site, &PendingKey { bucket, version })?.is_some() {
+            note_gap(context, site)?;
+        }
+    }
+    Ok(())
+}
+
+/// Moves [`SiteRecord::gap_end`] past this log entry, which may also write the successor of a dropped version.
+pub(super) fn note_gap<T: ReadTables>(
+    context: &Context<'_, '_, T>,
+    site: &mut SiteRecord,
+) -> Result<(), Stop> {
+    if site.is_covered() && queries::has_feature(&*context.tx, Feature::OrderedRemovals)? {
+        site.gap_end = Some(VersionId {
+            index: context.index + 1,
+            position: 0,
+            ..context.point()?.position
+        });
+    }
+    Ok(())
+}
+
+/// Keeps a version, but takes it off the queue.
+pub(super) fn withhold<T: ReadTables>(
+    context: &mut Context<'_, '_, T>,
+    bucket: BucketId,
+    version: VersionId,
+) -> Result<(), Stop> {
+    if let Some(mut site) = context.get(&SiteKey { bucket })? {
+        dequeue(context, &mut site, &PendingKey { bucket, version })?;
+        context.put(&SiteKey { bucket }, &site);
     }
     Ok(())
 }
@@ -304,7 +334,10 @@ pub(super) fn mark_all<T: ReadTables>(
             matches!(mark.progress, Progress::Sent(_) | Progress::Skipped) && mark.seen == tracked.revisions;
         let mut failure = None;
         match mark.progress {
-            Progress::Missing => tracked.remote = None,
+            Progress::Missing => {
+                tracked.remote = None;
+                note_gap(context, site)?;
+            }
             Progress::Outdated(remote) | Progress::Sent(remote) => {
                 check_text(&remote)?;
                 tracked.remote = Some(remote);

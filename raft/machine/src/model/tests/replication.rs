@@ -41,6 +41,13 @@ pub(super) fn compare(history: &History) {
             assert_eq!(found.window(), expected.settings.window());
             assert_eq!(found.site_window, expected.settings.site_window);
         }
+        if site.is_covered {
+            let stored = crate::replication::site(&history.tables, bucket)
+                .unwrap()
+                .unwrap();
+            assert_eq!(stored.pending, site.queued.len() as u64);
+            assert_eq!(stored.gap_end.map(|end| end.index - 1), site.last_gap);
+        }
         for (&version, expected) in &site.tracked {
             // A missing row would get this date as its origin time, and differ.
             let found = tracked(&history.tables, bucket, version, MillisUtc(0)).unwrap();

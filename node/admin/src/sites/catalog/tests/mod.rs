@@ -1,6 +1,8 @@
 //! Two sites with different cluster secrets, whose sealed calls pass through each other's gateway.
 
+mod deleted_buckets;
 mod following;
+mod lagging;
 mod levels;
 mod link_key;
 mod pairing;
@@ -227,6 +229,24 @@ impl Node {
         found.unwrap().unwrap().0
     }
 
+    /// The bucket to which the world's requests go.
+    fn data_bucket(&self) -> Option<BucketId> {
+        let found = queries::bucket_by_name(&self.world.metadata.local(), &"bucket".parse().unwrap());
+        found.unwrap().map(|(id, _)| id)
+    }
+
+    async fn share_data_bucket(&self) -> BucketId {
+        Box::pin(self.world.create_bucket()).await;
+        let bucket = self.data_bucket().unwrap();
+        self.done(PairChange::Cover(bucket).command()).await;
+        assert!(self.sync().await.is_empty());
+        bucket
+    }
+
+    async fn write_object(&self, key: &str) {
+        Box::pin(self.world.put(key, &bytes(1, 10))).await.unwrap();
+    }
+
     fn is_public(&self) -> bool {
         !queries::bucket_documents(&self.world.metadata.local(), self.photos())
             .unwrap()
@@ -270,6 +290,14 @@ impl SiteHandler for Node {
                 }
                 Ok(SiteRequest::Catalog(request)) => {
                     Box::pin(serve(&self.service, &self.pair(), request)).await
+                }
+                Ok(SiteRequest::Completeness(request)) => {
+                    Box::pin(crate::sites::completeness::serve(
+                        &self.service,
+                        &self.pair(),
+                        request,
+                    ))
+                    .await
                 }
                 Ok(SiteRequest::Removals(request)) => {
                     match Removals::decode(request.clone()).unwrap().removals[0]

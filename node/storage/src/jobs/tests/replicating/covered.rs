@@ -134,11 +134,33 @@ async fn versions_wait_for_the_catalog_and_lost_ones_are_repaired() {
 }
 
 #[tokio::test]
+async fn a_refusal_for_space_counts_while_its_version_is_pending() {
+    let source = Box::pin(covered(PairState::Primary)).await;
+    let link = Link::open(&source.world.gateway, source.bucket).await.unwrap();
+    Box::pin(link.compare()).await.unwrap();
+    source.there.state.lock().is_full = true;
+    let key: ObjectKey = "a".parse().unwrap();
+    let version = source.current("a").version;
+    let item = link.read(key.clone(), version).await.unwrap().unwrap();
+    Box::pin(link.send(&item)).await.unwrap_err();
+    let order = || raft_machine::pair::removal_order(&source.world.metadata.local(), source.bucket);
+    assert_eq!(order().unwrap().refused, Some(version));
+    let mark = raft_types::replication::Mark {
+        key,
+        version,
+        seen: Revisions::default(),
+        progress: raft_types::replication::Progress::Sent("0".to_owned()),
+    };
+    link.mark(&[mark]).await.unwrap();
+    assert_eq!(order().unwrap().refused, None);
+}
+
+#[tokio::test]
 async fn a_standby_keeps_or_discards_its_extras() {
     let source = Box::pin(covered(PairState::Standby)).await;
     let link = Link::open(&source.world.gateway, source.bucket).await.unwrap();
     for keeps in [true, false] {
-        assert_eq!(Box::pin(link.resolve_extras(keeps)).await.unwrap(), 0);
+        Box::pin(link.resolve_extras(keeps)).await.unwrap();
         assert_eq!(source.backlog(), (u64::from(keeps), 0));
         let history = raft_machine::history::record(&source.world.metadata.local(), source.bucket);
         assert_eq!(history.unwrap().versions, u64::from(!keeps));

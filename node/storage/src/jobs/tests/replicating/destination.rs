@@ -64,6 +64,7 @@ pub(super) struct State {
     pub(super) has_purged: bool,
     pub(super) lists_backwards: bool,
     pub(super) loses_responses: bool,
+    pub(super) is_full: bool,
     pub(super) refused_size: Option<u64>,
     pub(super) invalid_size: Option<u64>,
     pub(super) hanging_size: Option<u64>,
@@ -96,6 +97,9 @@ impl Destination {
         let mut state = self.state.lock();
         state.writes += 1;
         let head = &version.details.head;
+        if state.is_full {
+            return Err(self.error(ErrorKind::Full));
+        }
         if state.refused_size == Some(head.size) {
             return Err(self.error(ErrorKind::Denied));
         }

@@ -106,6 +106,39 @@ fn null_versions_follow_into_protected_history() {
 }
 
 #[test]
+fn only_a_version_that_leaves_unsent_makes_a_gap() {
+    let [mut primary, _] = sites(false);
+    let first = write(&mut primary);
+    primary.done(sent(&primary, &first));
+    write(&mut primary);
+    assert_eq!(site(&primary).gap_end, None);
+    let successor = write(&mut primary);
+    let replaced = site(&primary).gap_end;
+    assert!(replaced > Some(successor.version));
+    primary.delete(KEY, None);
+    assert!(site(&primary).gap_end > replaced);
+}
+
+#[test]
+fn an_unsent_write_of_a_deleted_key_leaves_the_queue() {
+    let [mut former, mut promoted] = sites(false);
+    let [old, unsent] = [(); 2].map(|()| write(&mut former));
+    send(&mut promoted, &old, false);
+    enter(&mut promoted, Some(PairState::Primary));
+    promoted.delete(KEY, None);
+    enter(&mut former, Some(PairState::Standby));
+    // A repeated request has the same result.
+    for _ in 0..2 {
+        let Outcome::Deleted(deletions) = follow(&mut former, queued(&promoted)) else {
+            panic!("the removal was rejected");
+        };
+        assert_eq!(deletions.results, [DeleteResult::Rejected(Rejection::Changed)]);
+        assert_eq!(origins(&former), [unsent.replica.origin]);
+        assert_eq!(site(&former).pending, 0);
+    }
+}
+
+#[test]
 fn only_the_pair_decides_the_role() {
     let [mut primary, mut standby] = sites(true);
     let [old, new] = [(); 2].map(|()| write(&mut primary));

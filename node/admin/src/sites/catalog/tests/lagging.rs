@@ -1,0 +1,191 @@
+//! The order of removals, and what a standby claims, while uploads are behind. The tests act as the sender.
+
+use raft_types::replication::{Compared, Mark, Marks, Progress, ReplicationChange, Revisions};
+use raft_types::rules::JobRow;
+
+use super::*;
+use crate::sites::{completeness, frontier, removal_order};
+
+struct Lagging {
+    a: Arc<Node>,
+    b: Arc<Node>,
+    bucket: BucketId,
+}
+
+impl Lagging {
+    /// The standby has `dump-1`. The primary has replaced it with `dump-2`, and that with `dump-3`.
+    async fn new() -> Self {
+        let (a, b) = Box::pin(sites("", "")).await;
+        let bucket = a.share_data_bucket().await;
+        let both = Self { a, b, bucket };
+        both.finish_comparison().await;
+        both.a.write_object("dump-1").await;
+        both.mark_head(Progress::Sent("null".to_owned())).await;
+        both.refresh().await;
+        let claim = both.claim().unwrap();
+        for (new, old) in [("dump-2", "dump-1"), ("dump-3", "dump-2")] {
+            both.a.write_object(new).await;
+            Box::pin(both.a.world.delete(old)).await.unwrap();
+        }
+        assert_eq!(both.send().await, 2);
+        both.refresh().await;
+        assert_eq!(both.claim(), Some(claim));
+        both
+    }
+
+    fn view(&self) -> raft::View {
+        self.a.world.metadata.local()
+    }
+
+    fn round(&self) -> u64 {
+        replication::site(&self.view(), self.bucket)
+            .unwrap()
+            .unwrap()
+            .round
+    }
+
+    async fn finish_comparison(&self) {
+        let there = self.b.data_bucket().unwrap();
+        let goal = Compared {
+            round: self.round(),
+            incarnation: queries::identity(&self.view()).unwrap().unwrap().incarnation,
+            destination: String::new(),
+            instance: Some(replication::instance(&self.b.world.metadata.local(), there).unwrap()),
+        };
+        // The encoding of a last comparison with this goal and no findings.
+        let mut row = vec![10_u8, 34, 10, 32];
+        row.extend(queries::revision_of(goal.encode()).0);
+        self.a
+            .done(JobRow::Comparisons(self.bucket).compare_and_set(Bytes::new(), row.into()))
+            .await;
+        self.a
+            .done(Command::replication(
+                self.bucket,
+                ReplicationChange::Compared(goal),
+            ))
+            .await;
+    }
+
+    fn head(&self) -> (VersionId, raft_types::replication::PendingRecord) {
+        replication::pending(&self.view(), self.bucket, None, 1)
+            .unwrap()
+            .remove(0)
+    }
+
+    async fn mark_head(&self, progress: Progress) {
+        let (version, row) = self.head();
+        let marks = vec![Mark {
+            key: row.key,
+            version,
+            seen: Revisions::default(),
+            progress,
+        }];
+        let round = self.round();
+        self.a
+            .done(Command::replication(
+                self.bucket,
+                ReplicationChange::Mark(Marks { round, marks }),
+            ))
+            .await;
+    }
+
+    /// Returns how many removals still wait.
+    async fn send(&self) -> usize {
+        let channel = self.a.channel().await;
+        let problems = Box::pin(removals::send(&self.a.service, &channel)).await.unwrap();
+        assert!(problems.is_empty(), "{problems:?}");
+        pair::removals(self.a.world.view().await.tables(), None, 9)
+            .unwrap()
+            .len()
+    }
+
+    async fn refresh(&self) {
+        Box::pin(frontier::send_changed(&self.a.service, BTreeMap::new()))
+            .await
+            .unwrap();
+    }
+
+    fn claim(&self) -> Option<MillisUtc> {
+        let view = self.b.world.metadata.local();
+        completeness::read(&view, &self.b.pair(), self.b.data_bucket().unwrap())
+            .unwrap()?
+            .until()
+    }
+
+    /// Once removals have overtaken `dump-3`, the standby claims nothing until it has arrived.
+    async fn catch_up(self) {
+        assert_eq!(self.claim(), None);
+        self.refresh().await;
+        assert_eq!(self.claim(), None);
+        self.mark_head(Progress::Sent("null".to_owned())).await;
+        assert_eq!(self.send().await, 0);
+        self.refresh().await;
+        assert!(self.claim().is_some());
+        shut_down([self.a, self.b]).await;
+    }
+}
+
+#[tokio::test]
+async fn removals_follow_the_claim_once_the_gap_is_closed() {
+    let both = Box::pin(Lagging::new()).await;
+    both.a.write_object("later").await;
+    both.mark_head(Progress::Sent("null".to_owned())).await;
+    assert_eq!(both.send().await, 0);
+    assert_eq!(both.claim(), Some(both.head().1.since));
+    for state in [PairState::Primary, PairState::Standby] {
+        both.b.join(&both.a, state).await;
+    }
+    assert_eq!(both.claim(), None);
+    shut_down([both.a, both.b]).await;
+}
+
+#[tokio::test]
+async fn removals_wait_for_a_gap_for_one_day() {
+    let both = Box::pin(Lagging::new()).await;
+    let start = pair::removal_order(&both.view(), both.bucket)
+        .unwrap()
+        .waiting
+        .unwrap();
+    let after = |millis| removal_order::plan(&both.view(), both.bucket, start.time.plus_millis(millis));
+    assert_eq!(after(removal_order::LONGEST_WAIT_MS - 1).unwrap().new_order, None);
+    let release = after(removal_order::LONGEST_WAIT_MS).unwrap().new_order;
+    both.a.done(release.unwrap()).await;
+    assert_eq!(both.send().await, 1);
+    Box::pin(both.catch_up()).await;
+}
+
+#[tokio::test]
+async fn a_switch_ends_the_wait_for_a_gap() {
+    let both = Box::pin(Lagging::new()).await;
+    Box::pin(removals::stop_waiting_for_gaps(&both.a.service))
+        .await
+        .unwrap();
+    assert_eq!(both.send().await, 1);
+    Box::pin(both.catch_up()).await;
+}
+
+#[tokio::test]
+async fn a_failed_upload_holds_up_no_other_key() {
+    let both = Box::pin(Lagging::new()).await;
+    both.mark_head(Progress::Failed("refused".to_owned())).await;
+    assert_eq!(both.send().await, 0);
+    Box::pin(both.catch_up()).await;
+}
+
+#[tokio::test]
+async fn a_full_standby_takes_removals_and_names_its_history() {
+    let both = Box::pin(Lagging::new()).await;
+    both.b.join(&both.a, PairState::Primary).await;
+    for _ in 0..2 {
+        both.b.write_object("replaced").await;
+    }
+    both.b.join(&both.a, PairState::Standby).await;
+    let mut order = pair::removal_order(&both.view(), both.bucket).unwrap();
+    order.refused = Some(both.head().0);
+    let refusal = pair::set_removal_order(&both.view(), both.bucket, order).unwrap();
+    both.a.done(refusal.unwrap()).await;
+    assert_eq!(both.send().await, 0);
+    let problem = completeness::space_problem(&both.b.world.metadata.local(), &both.b.pair());
+    assert!(problem.unwrap().unwrap().contains("history set bucket --window"));
+    Box::pin(both.catch_up()).await;
+}
