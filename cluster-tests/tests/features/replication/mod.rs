@@ -2,6 +2,7 @@
 
 mod locks;
 mod site;
+mod site_roles;
 pub(crate) mod whole_sites;
 
 use std::cell::Cell;

@@ -12,7 +12,7 @@ use http::Method;
 
 type Key = [String; 2];
 
-async fn empty_site(flags: &str) -> (Machine, Key) {
+pub(super) async fn empty_site(flags: &str) -> (Machine, Key) {
     let mut machine = Machine::new("node-1");
     let key = machine.init(flags);
     machine.serve();
@@ -20,16 +20,16 @@ async fn empty_site(flags: &str) -> (Machine, Key) {
     (machine, key)
 }
 
-fn endpoint(site: &Machine, scheme: &str) -> String {
+pub(super) fn endpoint(site: &Machine, scheme: &str) -> String {
     format!("--endpoint {scheme}://{}", site.ports[0].address())
 }
 
-fn invite(standby: &Machine, scheme: &str) -> String {
+pub(super) fn invite(standby: &Machine, scheme: &str) -> String {
     let words = format!("site invite {}", endpoint(standby, scheme));
     standby.admin(&words).expect(0).out
 }
 
-fn join(primary: &Machine, token: &str, flags: &str) -> Said {
+pub(super) fn join(primary: &Machine, token: &str, flags: &str) -> Said {
     let file = primary.path("token");
     fs::write(&file, token).unwrap();
     primary.admin(&format!(
@@ -57,7 +57,7 @@ pub(crate) async fn until_sent(primary: &Machine) {
     .await;
 }
 
-async fn until_get(s3: &Client, path: &str, status: u16) {
+pub(super) async fn until_get(s3: &Client, path: &str, status: u16) {
     wait::until(path, PATIENCE, || async {
         let answer = s3.get(path).await;
         (answer.status == status).then_some(()).ok_or(answer.text())

@@ -254,8 +254,11 @@ fn stored_detail(
         here.version_count = report.pending;
         let sample = report.sample.iter().take(MAX_LISTED);
         here.versions = sample.map(|row| unsent(row, "")).collect();
-        let gaps = gateway.replication_gaps(view, id, &report);
-        add_gaps(here, &gaps.map_err(gateway_failed)?);
+        // A site pair compares its catalogs instead, and does not repeat the report of an idle bucket.
+        if !site.is_covered() {
+            let gaps = gateway.replication_gaps(view, id, &report);
+            add_gaps(here, &gaps.map_err(gateway_failed)?);
+        }
     }
     let is_fed = !site.is_standby() || has_fresh_report(view, id).map_err(fault)?;
     detail.promotion_risk = site.role.and(promotion_risk(peer, is_fed)).map(str::to_owned);

@@ -45,7 +45,20 @@ pub(super) async fn serve(service: &AdminService, pair: &PairRecord, request: By
         }
         try_join_all(updates).await?;
     }
-    Ok(Frontiers::default().encode())
+    let read = service.query(move |view| outdated(view, frontiers).map_err(fault));
+    Ok(read.await?.encode())
+}
+
+/// The frontiers of buckets that were restored or deleted here since the primary compared them.
+fn outdated(view: &View, mut frontiers: Frontiers) -> Result<Frontiers, Fault> {
+    for frontier in std::mem::take(&mut frontiers.buckets) {
+        let found = queries::bucket_by_name(view, &frontier.bucket)?;
+        let instance = found.map(|(id, _)| replication::instance(view, id)).transpose()?;
+        if frontier.instance.is_some() && frontier.instance != instance {
+            frontiers.buckets.push(frontier);
+        }
+    }
+    Ok(frontiers)
 }
 
 fn follow(view: &View, pair: &PairRecord, mut frontier: Frontier) -> Result<Option<Command>, Fault> {

@@ -1,5 +1,6 @@
 //! Serves the other site's requests, and keeps that site up to date.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,14 +53,20 @@ impl Administrator {
 
     /// The tasks keep `self` alive.
     pub fn follow_site(self: Arc<Self>, tasks: &mut BackgroundTasks) {
-        tasks.spawn(ExchangeWithSite(Arc::clone(&self)));
+        tasks.spawn(ExchangeWithSite {
+            administrator: Arc::clone(&self),
+            has_failed: false,
+        });
         tasks.spawn(frontier::SendFrontiers::new(Arc::clone(&self)));
         tasks.spawn(EndOverdueSwitch(self));
     }
 }
 
 /// On the leader, each step is one exchange with the other site.
-struct ExchangeWithSite(Arc<Administrator>);
+struct ExchangeWithSite {
+    administrator: Arc<Administrator>,
+    has_failed: bool,
+}
 
 impl BackgroundTask for ExchangeWithSite {
     const NAME: &'static str = "site-exchange";
@@ -70,11 +77,18 @@ impl BackgroundTask for ExchangeWithSite {
     }
 
     async fn step(&mut self) -> Result<(), StepError> {
-        let service = self.0.service()?;
+        let service = self.administrator.service()?;
         if !service.metadata.leads() || service.local_pair().is_none() {
             return Ok(());
         }
-        match exchange(service).boxed().await? {
+        let result = exchange(service).boxed().await;
+        let had_failed = std::mem::replace(&mut self.has_failed, result.is_err());
+        if had_failed && result.is_ok() && status::hold(service)?.is_none() {
+            // The standby may have been restored during the break. If this fails, the next refresh finds out.
+            let refresh = frontier::send_changed(service, BTreeMap::new()).boxed();
+            let _ = timeout(control::HELLO_LIMIT, refresh).await;
+        }
+        match result? {
             Some(problem) => Err(problem.into()),
             None => Ok(()),
         }

@@ -9,8 +9,10 @@ use node_storage::jobs::{BackgroundTask, StepError, next_tick};
 use node_storage::replication::{is_retried, last_comparison, wake_count};
 use raft::View;
 use raft_machine::{Fault, pair, queries, replication};
+use raft_types::current::Command;
 use raft_types::pair::completeness::{Frontier, Frontiers};
 use raft_types::pair::peer::SiteRequest;
+use raft_types::replication::ReplicationChange;
 use raft_types::{BucketId, BucketName, MillisUtc, Record, VersionId};
 use tokio::time::{Duration, Instant};
 
@@ -72,16 +74,33 @@ pub(super) fn read(view: &View, id: BucketId, bucket: BucketName, now: MillisUtc
     Ok(frontier)
 }
 
-pub(super) async fn send(channel: &Channel, frontiers: &Frontiers) -> Result<(), Error> {
+/// Returns those whose instance the standby does not have.
+pub(super) async fn send(channel: &Channel, frontiers: &Frontiers) -> Result<Vec<Frontier>, Error> {
+    let mut outdated = Vec::new();
     for buckets in frontiers.buckets.chunks(MAX_BUCKETS) {
         let request = Frontiers {
             period: frontiers.period,
             buckets: buckets.to_vec(),
         };
         let request = SiteRequest::Completeness(request.encode());
-        channel.call::<Frontiers>(request).boxed().await?;
+        let response = channel.call::<Frontiers>(request).boxed().await?;
+        outdated.extend(response.buckets);
     }
-    Ok(())
+    Ok(outdated)
+}
+
+/// Starts a new round, unless the bucket's sender has noticed the new instance. An idle one sends no request.
+fn recompare(view: &View, outdated: &Frontier) -> Result<Option<Command>, Fault> {
+    let Some((id, _)) = queries::bucket_by_name(view, &outdated.bucket)? else {
+        return Ok(None);
+    };
+    let site = replication::site(view, id)?.unwrap_or_default();
+    let is_due = site.is_covered()
+        && !replication::is_comparing(view, &site)?
+        && site
+            .compared
+            .is_some_and(|last| last.instance == outdated.instance);
+    Ok(is_due.then(|| Command::replication(id, ReplicationChange::Recompare)))
 }
 
 /// A change of this sends a bucket's frontier before the next refresh.
@@ -128,7 +147,12 @@ pub(super) async fn send_changed(service: &AdminService, before: Activities) -> 
     let (frontiers, activities) = found.await?;
     if !frontiers.buckets.is_empty() {
         let (_, channel) = control::connect(service).await?;
-        send(&channel, &frontiers).await?;
+        for outdated in send(&channel, &frontiers).await? {
+            let read = service.query(move |view| recompare(view, &outdated).map_err(fault));
+            if let Some(command) = read.await? {
+                service.change_bucket(command).boxed().await?;
+            }
+        }
     }
     Ok(activities)
 }

@@ -8,7 +8,7 @@ use crate::history::Point;
 use crate::{BucketName, MillisUtc, VersionId};
 
 record! {
-    /// A request to the standby. The response is an empty one.
+    /// A request to the standby. The response repeats the frontiers whose instance the standby does not have.
     #[derive(Default)]
     pub struct Frontiers {
         /// The pair's period at the sender.

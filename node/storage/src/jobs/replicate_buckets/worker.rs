@@ -88,6 +88,10 @@ pub(super) struct Worker {
     setup: Option<(u64, Option<Role>)>,
     wakes: u64,
     has_peer: bool,
+    /// Whether a site pair watches the destination of this bucket while it is idle, in one request for all buckets.
+    is_watched: bool,
+    /// Whether an operator's request or change awaits a check, even if the bucket is watched.
+    is_woken: bool,
     resume_at: Instant,
     check_at: Instant,
     record_at: Instant,
@@ -123,6 +127,8 @@ impl Worker {
             setup: None,
             wakes: 0,
             has_peer: false,
+            is_watched: false,
+            is_woken: false,
             resume_at: now,
             check_at: now,
             record_at: now,
@@ -206,6 +212,7 @@ impl Worker {
         let wakes = wake_count(&view, self.bucket)?;
         let site = replication::site(&view, self.bucket)?;
         self.has_peer = site.as_ref().is_some_and(has_peer);
+        self.is_watched = site.as_ref().is_some_and(SiteRecord::is_covered) && pair::accepts_level_9(&view)?;
         let setup = site.map(|site| (site.round, site.role));
         let policy = self.shared.backends.policy();
         let is_requested = self
@@ -215,6 +222,7 @@ impl Worker {
             self.queue.request_retry();
         }
         if is_requested || wakes != self.wakes || setup != self.setup || !Arc::ptr_eq(&policy, &self.policy) {
+            self.is_woken = true;
             self.wakes = wakes;
             self.setup = setup;
             self.policy = policy;
@@ -226,9 +234,11 @@ impl Worker {
 
     /// Checks the destination and compares both sides, if that is due. `None` while the destination is our primary.
     async fn checked_link(&mut self) -> Result<Option<Arc<Link>>, Error> {
+        let skips_peer = self.is_watched && !self.is_woken;
         // A provider bills each request, so an idle plain destination is left alone.
         if let Some(link) = &self.link
-            && (raft_time::monotonic() < self.check_at || (link.peer.is_none() && self.queue.is_empty()))
+            && (raft_time::monotonic() < self.check_at
+                || ((link.peer.is_none() || skips_peer) && self.queue.is_empty()))
         {
             return Ok(Some(Arc::clone(link)));
         }
@@ -250,6 +260,7 @@ impl Worker {
             self.queue.expect_doubt(&link.site);
         }
         self.check_at = raft_time::monotonic() + self.tick * CHECK_TICKS;
+        self.is_woken = false;
         self.link = Some(Arc::clone(&link));
         Ok(Some(link))
     }
@@ -392,7 +403,7 @@ impl Worker {
             } else {
                 CHECK_TICKS
             };
-            time.age() >= self.tick * ticks
+            time.age() >= self.tick * ticks && (pending != site.pending || !self.is_watched)
         });
         if is_due {
             self.reported = Some((raft_time::monotonic(), site.pending));

@@ -1,9 +1,10 @@
 //! A site that is not the primary leaves the primary alone, and status tells what it lacks to become one.
 
 use raft_types::document::PutDocument;
+use raft_types::replication::{Compared, ReplicationChange};
 
 use super::*;
-use crate::sites::{demotion, status};
+use crate::sites::{demotion, frontier, status};
 
 const ADMIN: Admin = Admin::Local { user: None };
 
@@ -108,5 +109,37 @@ async fn settings_that_only_the_primary_has_are_warnings() {
     b.load(LOCAL).await;
     assert!(local_settings::warnings(&a.service).await.is_empty());
     assert!(local_settings::missing_targets(&b.service).unwrap().is_empty());
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
+async fn the_common_report_finds_a_restored_standby() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    let round = || {
+        replication::site(&a.world.metadata.local(), a.photos())
+            .unwrap()
+            .unwrap()
+            .round
+    };
+    let before = round();
+    let present = replication::instance(&b.world.metadata.local(), b.photos()).unwrap();
+    for (instance, expected) in [(present, before), ("earlier".to_owned(), before + 1)] {
+        let compared = ReplicationChange::Compared(Compared {
+            round: before,
+            incarnation: queries::identity(&a.world.metadata.local())
+                .unwrap()
+                .unwrap()
+                .incarnation,
+            destination: String::new(),
+            instance: Some(instance),
+        });
+        a.done(Command::replication(a.photos(), compared)).await;
+        for _ in 0..2 {
+            Box::pin(frontier::send_changed(&a.service, Default::default()))
+                .await
+                .unwrap();
+        }
+        assert_eq!(round(), expected);
+    }
     shut_down([a, b]).await;
 }

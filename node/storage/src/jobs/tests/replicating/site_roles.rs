@@ -118,3 +118,34 @@ async fn the_history_job_ends_the_pairs_window_at_a_primary() {
         assert_eq!(record.is_protected, state == PairState::Standby);
     }
 }
+
+#[tokio::test]
+async fn an_idle_bucket_sends_no_request_until_it_is_woken() {
+    let source = Box::pin(primary()).await;
+    put_row(
+        &source,
+        pair::level_9_row(stored_pair(&source).peer.unwrap().cluster),
+    )
+    .await;
+    let job = source.start();
+    until_compared(&source).await;
+    let calls = || source.there.state.lock().peer_calls;
+    until("silence for several check intervals", || async {
+        let before = calls();
+        tokio::time::sleep(Duration::from_millis(600)).await;
+        (calls() == before).then_some(()).ok_or_else(String::new)
+    })
+    .await;
+
+    source.there.state.lock().incarnation = 7;
+    source
+        .execute(crate::replication::wake_command(source.bucket))
+        .await;
+    until("a comparison with the restored standby", || async {
+        let site = replication::site(&source.world.metadata.local(), source.bucket).unwrap();
+        let instance = site.unwrap().compared.unwrap().instance.unwrap();
+        (instance == "7").then_some(()).ok_or(instance)
+    })
+    .await;
+    job.stop().await;
+}

@@ -1,0 +1,52 @@
+//! Only the primary of a site pair fences and sends.
+
+use cluster_tests::machine::grown;
+use cluster_tests::proxy::Link;
+
+use super::whole_sites::{empty_site, endpoint, invite, join, switch, until_get, until_sent};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_an_unseen_promotion_leaves_production_alone() {
+    let ([a], key) = grown::<1>().await;
+    let (b, _) = empty_site("").await;
+    let to_b = Link::open(b.ports[0].address()).await;
+    let invitation = b.admin(&format!("site invite --endpoint http://{}", to_b.address()));
+    join(&a, &invitation.expect(0).out, &endpoint(&a, "http")).expect(0);
+    let at_a = a.client(&key);
+    let at_b = b.client(&key);
+    for path in ["/bucket/overwritten", "/bucket/kept", "/bucket/deleted"] {
+        at_a.put(path, "production").await.expect(200);
+    }
+    until_sent(&a).await;
+
+    to_b.cut();
+    b.admin("site promote --force --yes").expect(0);
+    at_b.put("/bucket/overwritten", "drill").await.expect(200);
+    at_b.delete("/bucket/kept").await.expect(204);
+    b.admin("site demote --force").expect(0);
+    at_a.delete("/bucket/deleted").await.expect(204);
+    to_b.reset();
+    to_b.heal();
+    until_get(&at_b, "/bucket/kept", 200).await;
+    until_get(&at_b, "/bucket/deleted", 404).await;
+    let refusal = a.admin("site demote --wait 1m").expect(1).words;
+    assert!(refusal.contains("resolve --versions"), "{refusal}");
+
+    b.admin("site resolve --versions discard --yes").expect(0);
+    switch(&a, &b);
+    until_sent(&b).await;
+    for s3 in [&at_a, &at_b] {
+        for path in ["/bucket/overwritten", "/bucket/kept"] {
+            assert_eq!(s3.get(path).await.text(), "production");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_a_leader_without_clients_sends() {
+    let ([_leader, follower, _other], key) = grown::<3>().await;
+    let (b, _) = empty_site("").await;
+    follower.client(&key).put("/bucket/key", "x").await.expect(200);
+    join(&follower, &invite(&b, "http"), &endpoint(&follower, "http")).expect(0);
+    until_get(&b.client(&key), "/bucket/key", 200).await;
+}
