@@ -60,7 +60,7 @@ record! {
         1 => revision: u64,
         /// What it accepts.
         2 => state: PairState,
-        /// Counts the promotions that this site knows of.
+        /// Counts the promotions that this site knows of. A standby takes its primary's, even if that is lower.
         3 => period: u64,
         /// `None` until an invitation is accepted.
         4 => peer: Option<SiteAddress>,
@@ -70,7 +70,7 @@ record! {
         6 => excluded: Vec<String>,
         /// When a drain is abandoned.
         7 => drain_until: Option<MillisUtc>,
-        /// The protected history window that a bucket gets when it first receives.
+        /// The protected history window that a bucket gets at a standby.
         8 => history_millis: u64,
     }
 }
