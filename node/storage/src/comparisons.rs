@@ -73,9 +73,9 @@ impl Stored {
         Ok(job_rows::read(tables, JobRow::Comparisons(bucket), Self::decode)?.unwrap_or_default())
     }
 
-    /// Whether the peer was the last primary.
+    /// Whether the peer was the last primary. In a site pair, the row of the pair tells that.
     pub(crate) fn follows(&self, site: &SiteRecord) -> bool {
-        site.is_standby() && self.followed_round == Some(site.round)
+        site.is_standby() && !site.is_covered() && self.followed_round == Some(site.round)
     }
 
     pub(crate) fn replacing(&self, bucket: BucketId, before: &Self) -> Command {
