@@ -117,9 +117,9 @@ pub(super) async fn accept(
 ) -> Result<Vec<String>, Error> {
     check_peer(service, &pair, &join.caller.address)?;
     let mut users = Vec::new();
+    let converts = invitation.description == CONVERT;
     if pair.peer.is_none() {
-        let converts = invitation.description == CONVERT;
-        users = catalog::check_offer(service, invitation, join.offer, converts)
+        users = catalog::check_offer(service, invitation, join.offer.clone(), converts)
             .boxed()
             .await?;
     }
@@ -128,6 +128,9 @@ pub(super) async fn accept(
         let channel = Channel::open(service, &join.caller.address, &key).boxed().await;
         check_return_link(&channel.map_err(refused)?).await?;
         audit!(WARN, "admin.site", endpoint = %node_common::url_origin(&join.caller.address.endpoint), "a site used its invitation");
+        if converts && pair.peer.is_none() {
+            catalog::rejoin(service, &pair, join.offer).boxed().await?;
+        }
         pair.peer = Some(join.caller.address);
         pair.keys = vec![key];
         pair.excluded = join.excluded;

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use raft::{ExecuteError, View};
 use raft_machine::{Fault, queries};
 use raft_types::commands::{ProposeSettings, SettingsProposal};
-use raft_types::current::{Outcome, Rejection};
+use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::SettingsRecord;
 use raft_types::{BackendName, Digest, NodeId, SettingsVerdict};
@@ -313,12 +313,21 @@ impl Agreement {
         present: &SettingsRecord,
         new: &ClusterSettings,
     ) -> Result<(), SettingsError> {
-        let command = self.command_for(self.replacement(present, new)?, new)?;
+        let command = self.replace_command(present, new)?;
         match self.metadata.execute(command).await? {
             Outcome::SettingsTaken(SettingsVerdict::Taken | SettingsVerdict::Equal) => Ok(()),
             Outcome::Rejected(Rejection::Changed) => Err(SettingsError::Changed),
             outcome => Err(SettingsError::Refused(outcome)),
         }
+    }
+
+    /// The command of [`Self::replace`], for a caller that commits it together with others.
+    pub fn replace_command(
+        &self,
+        present: &SettingsRecord,
+        new: &ClusterSettings,
+    ) -> Result<Command, SettingsError> {
+        Ok(self.command_for(self.replacement(present, new)?, new)?)
     }
 
     pub(super) fn replacement(

@@ -142,6 +142,8 @@ choice! {
         /// Like `Revision`, but refused below feature level 9. A release without that level cannot decode it, and so
         /// refuses it too.
         5 => RequireLevel9,
+        /// Returns the `Put` with the receiver's stamps and entry of that name, without secrets. Needs feature level 9.
+        6 => Show(Put),
         /// Refused unless the receiver's bucket of this name, which the sender has deleted, may become this new one.
         /// It changes nothing, and returns an empty [`Verdict`]. Both sites need feature level 9.
         10 => CheckReuse(Put),

@@ -8,11 +8,12 @@ use raft_machine::{Fault, queries, replication, teams};
 use raft_types::pair::PairState;
 use raft_types::pair::catalog::{CatalogRequest, Entry, MirroredRecord, Put, Verdict};
 use raft_types::pair::peer::SiteRequest;
-use raft_types::records::RevisionRecord;
+use raft_types::records::{AccessKeyRecord, RevisionRecord};
 use raft_types::secrets::{ChangeSecrets, Credential, Revoke};
 use raft_types::{BucketId, MillisUtc, Record};
 
 use super::super::channel::{Channel, internal};
+use super::declared::{DECLARED, has_replaced_key};
 use super::export::{Catalog, Item, Subject, key_ids, keys};
 use super::levels::needs_level_9;
 use super::narrow::{adopted, narrower};
@@ -86,6 +87,21 @@ fn may_adopt(catalog: &Catalog, item: &Item, new: Option<&Entry>) -> Result<bool
         && (item.is_local || own.owner == new.owner)
         || was_replica(catalog, bucket)? && own.owner == new.owner;
     Ok(!item.row.is_local && (is_replica || is_empty(catalog, bucket)?))
+}
+
+/// Whether the entry can have lost rights here. A bucket that never followed cannot.
+fn had_rights(catalog: &Catalog, item: &Item) -> Result<bool, Fault> {
+    item.bucket
+        .map_or(Ok(true), |bucket| was_replica(catalog, bucket))
+}
+
+/// Whether a site that gives way can take the chosen entry as it is, and undo none of its own revocations.
+pub(super) fn may_copy(catalog: &Catalog, item: &Item, chosen: &Put) -> Result<bool, Fault> {
+    Ok(chosen.entry.is_none()
+        || chosen.entry == item.entry
+        || item.is_known_to(&chosen.stamps) && item.digest == item.row.digest
+        || catalog.is_reflected(item, &chosen.stamps, chosen.entry.as_ref())
+        || item.is_local && !had_rights(catalog, item)?)
 }
 
 impl Site<'_> {
@@ -230,10 +246,32 @@ impl Site<'_> {
         Ok(())
     }
 
-    async fn narrow(self, catalog: &Catalog, item: &mut Item, other: Option<&Entry>) -> Result<(), Error> {
-        let narrowed = narrower(&teams::all(&catalog.view).map_err(fault)?, item, other);
+    /// Makes a bucket's versions wait until it is announced again.
+    async fn hold_versions(self, item: &mut Item) -> Result<(), Error> {
+        if item.bucket.is_some() && item.is_announced() {
+            item.row.documents_revision = u64::MAX;
+            self.commit(item, Vec::new()).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores and returns the narrower entry, with the keys in `added`.
+    async fn narrow(
+        self,
+        catalog: &Catalog,
+        item: &mut Item,
+        other: Option<&Entry>,
+        added: &[AccessKeyRecord],
+    ) -> Result<Option<Entry>, Error> {
+        ensure(!has_replaced_key(catalog, item, other), DECLARED)?;
+        let all = teams::all(&catalog.view).map_err(fault)?;
+        let mut narrowed = narrower(&all, &item.subject, item.entry.as_ref(), other);
+        if let Some(Entry::User(entry)) = &mut narrowed {
+            entry.user.keys.extend_from_slice(added);
+        }
         if narrowed != item.entry {
             let commands = Box::pin(self.prepare(catalog, item, narrowed.as_ref())).await?;
+            item.row.keys.extend(added.iter().map(|key| key.id.clone()));
             self.commit(item, commands).await?;
             audit!(
                 WARN,
@@ -242,7 +280,43 @@ impl Site<'_> {
                 "kept the narrower rights of both sites"
             );
         }
-        Ok(())
+        Ok(narrowed)
+    }
+
+    /// Keeps this site's entry, within the rights of the one that was sent.
+    async fn keep_own(self, catalog: &Catalog, mut item: Item, put: &Put) -> Result<Verdict, Error> {
+        let new = put.entry.as_ref();
+        let gives_way = put.ticket.is_some();
+        // A restored primary has not deleted what it has never heard of.
+        ensure(gives_way || !put.stamps.is_empty(), DIFFERS)?;
+        let is_known = item.is_known_to(&put.stamps);
+        let is_reflected = catalog.is_reflected(&item, &put.stamps, new);
+        let mut added = Vec::new();
+        if catalog.has_level_9 && !gives_way && (is_known || item.shares_baseline(&put.stamps)) {
+            let held = key_ids(item.entry.as_ref());
+            added.extend_from_slice(keys(new));
+            added.retain(|key| !held.contains(&key.id) && !item.row.keys.contains(&key.id));
+        }
+        let mut narrowed = Box::pin(self.narrow(catalog, &mut item, new, &added)).await;
+        // A key that cannot be stored must not hold up a revocation.
+        if narrowed.is_err() && !added.is_empty() {
+            let (latest, mut again) = self.read(&put.name).await?;
+            narrowed = Box::pin(self.narrow(&latest, &mut again, new, &[]))
+                .await
+                .and(narrowed);
+        }
+        if is_reflected && let Ok(narrowed) = &narrowed {
+            // These revocations are the primary's own, for as long as it knows their stamp.
+            let agreed = item.baseline.stamps.first();
+            let stamps = Vec::from_iter(agreed.into_iter().chain(put.stamps.last()).copied());
+            Box::pin(self.store_baseline(catalog, &item, stamps, narrowed.as_ref())).await?;
+        }
+        Ok(Verdict {
+            differs: true,
+            has_diverged: gives_way || !(is_known || is_reflected),
+            entry: item.into_shown(),
+            failure: narrowed.err().map(|error| error.to_string()),
+        })
     }
 
     /// Completes `put` and sends it. Returns whether the other site has kept another entry.
@@ -252,6 +326,10 @@ impl Site<'_> {
         let sends = self.pair.state.sends();
         if sends {
             self.stamp(&mut item, put.replaces).await?;
+            // A standby that has left the pair for a while may have given the bucket any policy.
+            if put.replaces.is_none() && put.ticket.is_none() {
+                self.hold_versions(&mut item).await?;
+            }
         }
         if needs_level_9(&item) {
             Box::pin(require_level_9(channel)).await?;
@@ -260,7 +338,10 @@ impl Site<'_> {
         put.entry.clone_from(&item.entry);
         let verdict: Verdict = call(channel, CatalogRequest::Put(put)).await?;
         if verdict.has_diverged {
-            self.narrow(&catalog, &mut item, verdict.entry.as_ref()).await?;
+            Box::pin(self.narrow(&catalog, &mut item, verdict.entry.as_ref(), &[])).await?;
+        }
+        if sends && !verdict.differs {
+            self.agree(&catalog, &item, item.entry.as_ref()).await?;
         }
         let is_safe = match (&item.entry, &verdict.entry) {
             (Some(Entry::Bucket(own)), Some(Entry::Bucket(other))) => own.owner == other.owner,
@@ -268,10 +349,9 @@ impl Site<'_> {
         };
         if sends && is_safe && verdict.failure.is_none() {
             self.announce(&mut item).await?;
-        } else if sends && item.bucket.is_some() && item.is_announced() {
+        } else if sends {
             // A restore brings back a row from when the sites agreed.
-            item.row.documents_revision = u64::MAX;
-            self.commit(&mut item, Vec::new()).await?;
+            self.hold_versions(&mut item).await?;
         }
         if let Some(why) = verdict.failure {
             return Err(invalid(why));
@@ -299,37 +379,22 @@ impl Site<'_> {
         let has_revoked_key = keys(new).iter().any(|key| catalog.revoked.contains(&key.id));
         ensure(!has_revoked_key, "it has a key that the other site has revoked")?;
         let adopts = may_adopt(&catalog, &item, new).map_err(fault)?;
-        ensure(adopts || !item.is_local, CLASH)?;
-        let is_known = item.stamp().is_none_or(|stamp| put.stamps.contains(&stamp));
-        let had_rights = match item.bucket {
-            Some(bucket) => was_replica(&catalog, bucket).map_err(fault)?,
-            None => true,
-        };
-        let is_unedited = item.digest == item.row.digest;
+        let rejoins = item.is_rejoining() && new.is_some();
+        ensure(adopts || rejoins || !item.is_local, CLASH)?;
         let follows = if gives_way {
-            // A change of this site may be a revocation, so the sender must first narrow its entry to it.
+            // Where this site may have revoked a right, the sender must first narrow its entry.
             let is_merged = put.replaces == Some(item.content_id());
-            is_merged || is_known && is_unedited || new.is_none() || item.is_local && !had_rights
+            is_merged || may_copy(&catalog, &item, &put).map_err(fault)?
         } else {
-            is_known && (adopts || is_unedited)
+            item.is_known_to(&put.stamps) && (adopts || item.digest == item.row.digest)
         };
         if !follows && item.entry.as_ref() != new {
-            // A restored primary has not deleted what it has never heard of.
-            ensure(gives_way || !put.stamps.is_empty(), DIFFERS)?;
-            let failure = self.narrow(&catalog, &mut item, new).await.err();
-            if let Some(Entry::User(entry)) = &mut item.entry {
-                entry.user.keys.iter_mut().for_each(|key| key.secret.clear());
-            }
-            return Ok(Verdict {
-                differs: true,
-                has_diverged: gives_way || !is_known,
-                entry: item.entry,
-                failure: failure.map(|error| error.to_string()),
-            });
+            return Box::pin(self.keep_own(&catalog, item, &put)).await;
         }
-        // What this site has withdrawn while unpaired stays withdrawn, and counts as its edit.
+        // What this site has withdrawn from an unrecognized entry stays withdrawn, and counts as its edit.
         let mut kept = put.entry.clone();
-        if item.is_local && had_rights && !gives_way && kept != item.entry {
+        let is_own = item.is_local && !rejoins && !gives_way;
+        if is_own && kept != item.entry && had_rights(&catalog, &item).map_err(fault)? {
             let all = teams::all(&catalog.view).map_err(fault)?;
             kept = new.map(|new| adopted(&all, &item, new));
         }
@@ -352,6 +417,7 @@ impl Site<'_> {
             let (_, mut stored) = self.read(&put.name).await?;
             self.announce(&mut stored).await?;
         }
+        self.agree(&catalog, &item, new).await?;
         Ok(Verdict::default())
     }
 }

@@ -10,7 +10,7 @@ use node_config::{AllowedBuckets, BucketCreation, ClusterSettings, CredentialSet
 use node_crypto::{ClusterSecret, Purpose};
 use raft::View;
 use raft_machine::{Fault, named_keys, pair, queries, secrets, teams};
-use raft_types::current::DocumentKind;
+use raft_types::current::{DocumentKind, Feature};
 use raft_types::named_key::{KeyName, NamedKeyRecord, NamedKeyState};
 use raft_types::pair::catalog::{BucketEntry, Document, Entry, Indexed, KeyEntry, MirroredRecord, UserEntry};
 use raft_types::records::{AccessKeyRecord, BucketRecord, NameKind, UserRecord};
@@ -19,6 +19,7 @@ use raft_types::{BucketId, BucketName, Digest, PrincipalName, Record};
 use serde_json::{Value as Json, json};
 
 use super::super::channel::{internal, secret_of};
+use super::baseline;
 use crate::service::fault;
 
 /// Each kind sorts after those that it refers to.
@@ -55,6 +56,7 @@ pub(super) struct Item {
     pub(super) name: String,
     pub(super) subject: Subject,
     pub(super) row: MirroredRecord,
+    pub(super) baseline: Box<MirroredRecord>,
     pub(super) entry: Option<Entry>,
     pub(super) digest: Option<Digest>,
     /// Whether the entry is this site's own, and so is neither sent nor overwritten.
@@ -74,6 +76,27 @@ impl Item {
             .digest
             .and_then(|digest| digest.0.first_chunk::<8>().copied());
         prefix.map_or(0, u64::from_le_bytes)
+    }
+
+    /// Whether it was recognized at pairing, and the primary has yet to replace it.
+    pub(super) fn is_rejoining(&self) -> bool {
+        self.row.stamps.is_empty() && self.row.digest.is_some()
+    }
+
+    /// Whether an entry with these stamps derives from the last state that this site has sent or received.
+    pub(super) fn is_known_to(&self, stamps: &[u64]) -> bool {
+        let earlier = self.baseline.stamps.first().filter(|_| self.is_rejoining());
+        self.stamp()
+            .or(earlier.copied())
+            .is_none_or(|stamp| stamps.contains(&stamp))
+    }
+
+    /// The entry as a response has it, without secrets.
+    pub(super) fn into_shown(mut self) -> Option<Entry> {
+        if let Some(Entry::User(entry)) = &mut self.entry {
+            entry.user.keys.iter_mut().for_each(|key| key.secret.clear());
+        }
+        self.entry
     }
 
     pub(super) fn is_announced(&self) -> bool {
@@ -118,6 +141,7 @@ pub(super) struct Catalog {
     pub(super) declared: BTreeMap<String, UserRecord>,
     pub(super) revoked: BTreeSet<String>,
     pub(super) secret: Arc<ClusterSecret>,
+    pub(super) has_level_9: bool,
     roles: Json,
     named_keys: BTreeMap<KeyName, NamedKeyRecord>,
     hosts: Vec<(String, BucketId)>,
@@ -133,6 +157,7 @@ impl Catalog {
             view: view.clone(),
             declared: declared_users(&settings, &revoked),
             secret: Arc::clone(&agreement.secret),
+            has_level_9: queries::has_feature(view, Feature::ClientCompatibility).map_err(fault)?,
             roles: settings.to_json().map_err(internal)?["oidc"]["roles"].take(),
             named_keys: BTreeMap::from_iter(named_keys::all(view).map_err(fault)?),
             hosts: queries::website_hosts(view).map_err(fault)?,
@@ -210,6 +235,7 @@ impl Catalog {
         Ok(Some(Item {
             digest: self.digest(entry.as_ref()),
             is_local: is_local && entry.is_some(),
+            baseline: Box::new(pair::entry_row(view, baseline::row_name(&name))?),
             name,
             subject,
             row,
@@ -295,7 +321,10 @@ fn named_key(key: &NamedKeyRecord) -> Entry {
     Entry::Key(KeyEntry { is_enabled, users })
 }
 
-fn declared_users(settings: &ClusterSettings, revoked: &BTreeSet<String>) -> BTreeMap<String, UserRecord> {
+pub(super) fn declared_users(
+    settings: &ClusterSettings,
+    revoked: &BTreeSet<String>,
+) -> BTreeMap<String, UserRecord> {
     let mut users = BTreeMap::<String, UserRecord>::new();
     let mut add = |name: &str, key: &CredentialSettings, buckets: Vec<String>, creation: BucketCreation| {
         let id = key.access_key_id.clone();

@@ -1,11 +1,15 @@
 //! Keeps the users, rights and bucket settings of paired sites equal. See `docs/reference/site-catalog.md`.
 
+mod baseline;
+mod declared;
 pub(super) mod deleted;
 mod exchange;
 mod export;
 mod exposure;
 mod levels;
 mod narrow;
+mod preview;
+mod rejoining;
 mod resolution;
 mod store;
 #[cfg(test)]
@@ -19,7 +23,7 @@ use exchange::{CLASH, DIFFERS, call, identity, is_empty, was_replica};
 use export::{Catalog, Item, Subject, key_ids};
 use node_crypto::{ClusterSecret, Purpose};
 use raft_machine::{pair, replication, secrets};
-use raft_types::current::{Feature, Mirror};
+use raft_types::current::Feature;
 use raft_types::pair::catalog::{CatalogRequest, Entry, Index, Indexed, Put, Verdict};
 use raft_types::pair::{PairRecord, PairState};
 use raft_types::records::{AccessKeyRecord, RevisionRecord};
@@ -27,8 +31,11 @@ use raft_types::{Digest, Record};
 use store::{Site, invalid};
 use tokio::time::{Duration, Instant};
 
+pub(super) use self::preview::preview;
+pub(super) use self::rejoining::{forget, rejoin, until_rejoined};
 use super::channel::{Channel, cipher, decode, secret_of};
 use crate::service::{AdminService, CatalogSync, fault, require};
+use crate::users::validate::ensure;
 
 /// Equal catalogs are compared this often even without a new revision, because a restore can reuse one.
 const RECHECK: Duration = Duration::from_secs(60);
@@ -63,7 +70,10 @@ pub(super) async fn sync(
     gone.extend_from_slice(&theirs.revoked);
     Box::pin(site.settle(&catalog, &mut items, gone)).await?;
     let mut problems = wider_settings(pair, &catalog, &theirs);
-    for other in differing(&items, theirs) {
+    let different = differing(&items, theirs);
+    let names = BTreeSet::from_iter(different.iter().map(|other| other.name.clone()));
+    items.retain(|item| !item.is_local && !item.is_rejoining() && !names.contains(&item.name));
+    for other in different {
         if pair.state == PairState::Fenced
             && !other.keys.is_empty()
             && let Err(error) = Box::pin(site.disable(&other.name, &other.keys)).await
@@ -80,7 +90,11 @@ pub(super) async fn sync(
             ..Put::default()
         };
         match Box::pin(site.send(channel, put)).await {
-            Err(error @ Error::Unavailable(_)) => return Err(error),
+            Err(error @ Error::Unavailable(_)) => {
+                // Only a broken link holds up the other entries.
+                call::<RevisionRecord>(channel, CatalogRequest::Revision).await?;
+                problems.push(problem(&other.name, error));
+            }
             Err(error) => {
                 Box::pin(site.offer_successor(channel, &other.name)).await?;
                 problems.push(problem(&other.name, error));
@@ -89,6 +103,7 @@ pub(super) async fn sync(
             Ok(false) => {}
         }
     }
+    Box::pin(site.backfill(&catalog, &items)).await?;
     // Exponential backoff, because some problems end without a new revision.
     let wait = if problems.is_empty() {
         RECHECK
@@ -163,6 +178,14 @@ pub(super) async fn serve(service: &AdminService, pair: &PairRecord, request: By
         }
         CatalogRequest::CheckReuse(put) => Ok(Box::pin(site.check_reuse(put)).await?.encode()),
         CatalogRequest::Put(put) => Ok(Box::pin(site.receive(put)).await?.encode()),
+        CatalogRequest::Show(mut put) => {
+            let (catalog, item) = site.read(&put.name).await?;
+            ensure(catalog.has_level_9, "it needs feature level 9")?;
+            ensure(!item.is_local, CLASH)?;
+            put.stamps.clone_from(&item.row.stamps);
+            put.entry = item.into_shown();
+            Ok(put.encode())
+        }
         // Secrets travel only in requests to the stored endpoint.
         CatalogRequest::Resend(put) => {
             let (Some(peer), Some(key), Some(_)) = (&pair.peer, pair.link_key(), put.ticket) else {
@@ -193,10 +216,12 @@ pub(super) async fn offer(service: &AdminService, key: &AccessKeyRecord) -> Resu
             ..item.indexed()
         });
     }
+    offer.entries.extend(rejoining::offered_stamps(&items));
     Ok(offer.encode())
 }
 
-/// Refuses clashes and this site's own buckets. Returns its own users and roles that may reach the offered buckets.
+/// Refuses clashes and this site's own buckets. Returns its own users and roles that may reach the offered buckets,
+/// and the entries whose rights the primary will reset.
 pub(super) async fn check_offer(
     service: &AdminService,
     key: &AccessKeyRecord,
@@ -205,17 +230,26 @@ pub(super) async fn check_offer(
 ) -> Result<Vec<String>, Error> {
     let cipher = cipher(&secret_of(&service.agreement.secret, key)?)?;
     let (catalog, items) = survey(service).await?;
-    let offered = by_name(decode(offer)?);
+    let offer = decode::<Index>(offer)?;
+    let recognized = rejoining::recognized(&catalog, &items, &offer).map_err(fault)?;
+    let offered = by_name(offer);
     let ids = BTreeSet::from_iter(offered.values().flat_map(|other| &other.keys));
     let is_offered = |bucket: &String| bucket == "*" || offered.contains_key(&format!("bucket/{bucket}"));
     let mut clashes = Vec::new();
     let mut gainers = Vec::new();
     for item in items
         .iter()
-        .filter(|item| item.entry.is_some() && item.row.digest.is_none())
+        .filter(|item| item.entry.is_some() && (item.row.digest.is_none() || item.is_rejoining()))
     {
         let other = offered.get(&item.name);
-        if let (Subject::Bucket(name), Some(bucket)) = (&item.subject, item.bucket) {
+        if convert && recognized.contains(&item.name) {
+            if !catalog.matches_baseline(item) {
+                gainers.push(format!(
+                    "possibly through {}, whose changes since `unpair` are undone",
+                    item.name
+                ));
+            }
+        } else if let (Subject::Bucket(name), Some(bucket)) = (&item.subject, item.bucket) {
             let is_declared = catalog.settings.buckets.iter().any(|own| own.name == *name);
             let may_follow = is_declared && is_empty(&catalog, bucket).map_err(fault)?
                 || convert && replication::is_standby(&catalog.view, bucket).map_err(fault)?
@@ -252,14 +286,22 @@ pub(super) async fn resolve(
     channel: &Channel,
     keeps_primary: bool,
 ) -> Result<(), Error> {
-    if keeps_primary == pair.state.sends() {
+    let site = Site { service, pair };
+    let entries = Box::pin(disputed(site, channel, keeps_primary)).await?;
+    let failures = Box::pin(site.give_way(channel, entries)).await?;
+    let problems = Vec::from_iter(failures.iter().map(|(name, why)| problem(name, why)));
+    refuse_any(&problems)
+}
+
+/// The other site's state of each entry that `resolve` settles.
+async fn disputed(site: Site<'_>, channel: &Channel, keeps_primary: bool) -> Result<Vec<Indexed>, Error> {
+    if keeps_primary == site.pair.state.sends() {
         return Err(Error::Refused(
             "run this at the other site, which gives way".to_owned(),
         ));
     }
-    let site = Site { service, pair };
     let theirs = index(channel, Vec::new()).await?;
-    let (_, items) = survey(service).await?;
+    let (_, items) = survey(site.service).await?;
     let mut disputed = Vec::new();
     for other in differing(&items, theirs) {
         let (_, item) = site.read(&other.name).await?;
@@ -268,23 +310,7 @@ pub(super) async fn resolve(
             disputed.push(other);
         }
     }
-    let failures = Box::pin(site.give_way(channel, disputed)).await?;
-    let problems = Vec::from_iter(failures.iter().map(|(name, why)| problem(name, why)));
-    refuse_any(&problems)
-}
-
-/// Deletes the rows of a pair that has ended.
-pub(super) async fn forget(service: &AdminService) -> Result<(), Error> {
-    for (key, _) in service.query(|view| pair::mirrored(view).map_err(fault)).await? {
-        let mirror = Mirror {
-            pair_revision: 0,
-            name: key.name,
-            record: None,
-            command: None,
-        };
-        store::execute(service, mirror).await?;
-    }
-    Ok(())
+    Ok(disputed)
 }
 
 async fn revision(service: &AdminService) -> Result<u64, Error> {

@@ -1,7 +1,7 @@
 //! The narrower of two entries. The other site's entry is not trusted: the result gains no right from it.
 
 use api_s3::documents::{BucketDocuments, Policy, PublicAccessBlock};
-use node_identity::narrowing::{is_deny, merge, narrow};
+use node_identity::narrowing::{merge, merge_bucket_policies, narrow};
 use raft_machine::teams::Entities;
 use raft_types::MillisUtc;
 use raft_types::current::DocumentKind;
@@ -11,11 +11,19 @@ use raft_types::rules::recovery::DocumentOnRestore;
 use raft_types::teams::{EntityKey, EntityKind, EntityRecord};
 use serde_json::{Value as Json, json};
 
+use super::baseline::rights;
 use super::export::{Item, Subject};
 
-pub(super) fn narrower(all: &Entities, item: &Item, other: Option<&Entry>) -> Option<Entry> {
-    let mut entry = item.entry.clone()?;
-    match (&item.subject, &mut entry, other) {
+/// `all` has the entities of the site that has `own`.
+pub(super) fn narrower(
+    all: &Entities,
+    subject: &Subject,
+    own: Option<&Entry>,
+    other: Option<&Entry>,
+) -> Option<Entry> {
+    let mut entry = own?.clone();
+    let has_equal_rights = own.map(rights) == other.map(rights);
+    match (subject, &mut entry, other) {
         (Subject::User(name), Entry::User(own), Some(Entry::User(other))) => {
             own.user = user(&own.user, &other.user);
             let key = EntityKind::User.key(name.as_str());
@@ -29,7 +37,7 @@ pub(super) fn narrower(all: &Entities, item: &Item, other: Option<&Entry>) -> Op
                 _ => entity(all, key, None),
             };
         }
-        (_, Entry::Role(own), _) => {
+        (_, Entry::Role(own), _) if !has_equal_rights => {
             let (mut role, url) = serde_json::from_str::<(Json, Json)>(own).unwrap_or_default();
             role["disabled"] = true.into();
             *own = json!([role, url]).to_string();
@@ -58,7 +66,9 @@ pub(super) fn adopted(all: &Entities, item: &Item, new: &Entry) -> Entry {
             }
         }
         (_, Entry::Bucket(new), Some(Entry::Bucket(own))) => bucket(new, Some(&**own)),
-        (Subject::Key(_), ..) => return narrower(all, item, Some(new)).unwrap_or(entry),
+        (Subject::Key(_), ..) => {
+            return narrower(all, &item.subject, item.entry.as_ref(), Some(new)).unwrap_or(entry);
+        }
         _ => {}
     }
     entry
@@ -111,6 +121,11 @@ fn bucket(own: &mut BucketEntry, other: Option<&BucketEntry>) {
         .retain(|key| other.is_some_and(|other| other.keys.contains(key)));
 }
 
+/// Whether such a document decides who has access. Notification rules reach only targets that the site itself grants.
+pub(super) fn is_right(kind: DocumentKind) -> bool {
+    kind != DocumentKind::Notification && kind.on_restore() != DocumentOnRestore::RolledBack
+}
+
 fn document(kind: DocumentKind, own: &str, other: &str) -> String {
     let parse = |text: &str| {
         let text = text.to_owned();
@@ -118,7 +133,7 @@ fn document(kind: DocumentKind, own: &str, other: &str) -> String {
         BucketDocuments::parse("", Vec::from_iter(stored)).unwrap_or_default()
     };
     match kind {
-        _ if own == other || kind.on_restore() == DocumentOnRestore::RolledBack => own.to_owned(),
+        _ if own == other || !is_right(kind) => own.to_owned(),
         DocumentKind::Policy => policy(own, other),
         DocumentKind::PublicAccessBlock if !parse(own).block.includes(parse(other).block) => {
             let is_by_admin = [own, other]
@@ -140,21 +155,13 @@ fn document(kind: DocumentKind, own: &str, other: &str) -> String {
     }
 }
 
+/// Keeps the text unless the statements change.
 fn policy(own: &str, other: &str) -> String {
-    let ours = Policy::json_statements(own);
-    let theirs = Policy::json_statements(other);
-    let mut kept = ours.clone();
-    kept.retain(|one| is_deny(one) || theirs.contains(one));
-    kept.extend(
-        theirs
-            .into_iter()
-            .filter(|one| is_deny(one) && !ours.contains(one)),
-    );
-    if kept == ours {
+    let merged = merge_bucket_policies(Some(own), Some(other)).unwrap_or_default();
+    let before = Policy::json_statements(own);
+    let after = Policy::json_statements(&merged);
+    if before.len() == after.len() && before.iter().all(|one| after.contains(one)) {
         return own.to_owned();
     }
-    if kept.is_empty() {
-        return String::new();
-    }
-    json!({"Version": "2012-10-17", "Statement": kept}).to_string()
+    merged
 }

@@ -1,4 +1,4 @@
-//! Takes the other site's entries. Where this site has changed one, both first keep the narrower rights.
+//! Takes the other site's entries. Where this site has changed one's rights, both first keep the narrower ones.
 
 use std::collections::BTreeMap;
 
@@ -32,18 +32,6 @@ impl Site<'_> {
                 if !open.contains_key(name) || round == 0 && !exists {
                     continue;
                 }
-                // Users and groups must copy the Denies of a group or policy before it is deleted.
-                let may_lack_denies = |other: &Indexed| {
-                    other.exists
-                        && (other.name.starts_with("user/") || other.name.starts_with("group/"))
-                        && open.contains_key(&other.name)
-                        && !merged.contains_key(&other.name)
-                };
-                let holds_denies = name.starts_with("group/") || name.starts_with("policy/");
-                if !exists && holds_denies && disputed.iter().any(may_lack_denies) {
-                    open.insert(name.clone(), "settle the users and groups first".to_owned());
-                    continue;
-                }
                 if !exists && let Some(member) = Box::pin(self.denied_member(name)).await? {
                     let why = format!("{member} would lose a Deny; detach it here first");
                     open.insert(name.clone(), why);
@@ -67,7 +55,7 @@ impl Site<'_> {
         Ok(open)
     }
 
-    /// A user, group or role that gets a Deny through this entry. Undisputed ones never copy it.
+    /// A user, group or role that gets a Deny through this entry. A disputed one copies the Deny and leaves.
     async fn denied_member(self, name: &str) -> Result<Option<String>, Error> {
         let Some(Subject::Group(key) | Subject::Policy(key)) = Subject::parse(name) else {
             return Ok(None);

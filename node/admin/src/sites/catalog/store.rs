@@ -95,11 +95,11 @@ impl Site<'_> {
             (Subject::Policy(key) | Subject::Group(key), None) => self.entity(catalog, key, None).await?,
             (Subject::User(name), Some(Entry::User(new))) => {
                 let key = EntityKind::User.key(name.as_str());
-                let mut commands = vec![user(catalog, name, Some(new.user.clone()))?];
+                let mut commands = self.user(catalog, name, Some(&**new))?;
                 commands.extend(self.entity(catalog, &key, new.entity.as_ref()).await?);
                 commands
             }
-            (Subject::User(name), None) => vec![user(catalog, name, None)?],
+            (Subject::User(name), None) => self.user(catalog, name, None)?,
             (Subject::Role(name), None | Some(Entry::Role(_))) => {
                 Box::pin(self.store_role(catalog, name, new)).await?;
                 Vec::new()
@@ -300,10 +300,11 @@ fn validate(name: &BucketName, bucket: &BucketEntry) -> Result<(), Error> {
     ensure(are_hosts, "a host name is invalid")
 }
 
-fn user(catalog: &Catalog, name: &PrincipalName, mut user: Option<UserRecord>) -> Result<Command, Error> {
-    let declared = catalog.declared.get(name.as_str());
-    let is_free = declared.is_none_or(|declared| declared.keys.is_empty() && user.is_some());
-    ensure(is_free, "a site's settings declare it; change it there too")?;
+pub(super) fn managed_user(
+    catalog: &Catalog,
+    name: &PrincipalName,
+    mut user: Option<UserRecord>,
+) -> Result<Command, Error> {
     let is_reserved = [OPERATOR, SITE_USER].contains(&name.as_str());
     ensure(!is_reserved, "its name is reserved")?;
     let old = queries::user(&catalog.view, name)
@@ -319,7 +320,11 @@ fn user(catalog: &Catalog, name: &PrincipalName, mut user: Option<UserRecord>) -
         // The other site must not choose who administers this one.
         user.role = old.role.filter(|_| user.disabled || !old.disabled);
         for key in &mut user.keys {
-            let holders = others.values().chain(catalog.declared.values());
+            let declared = catalog
+                .declared
+                .iter()
+                .filter(|(other, _)| other.as_str() != name.as_str());
+            let holders = others.values().chain(declared.map(|(_, user)| user));
             let is_taken = holders.flat_map(|user| &user.keys).any(|own| own.id == key.id);
             // Ids with a slash stand for roles and for the console's admin.
             let is_valid = !key.id.is_empty() && !key.id.contains('/') && !key.secret.is_empty();

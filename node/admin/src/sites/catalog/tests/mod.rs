@@ -1,11 +1,14 @@
 //! Two sites with different cluster secrets, whose sealed calls pass through each other's gateway.
 
+mod declared_users;
 mod deleted_buckets;
 mod following;
 mod lagging;
 mod levels;
 mod link_key;
 mod pairing;
+mod rehearsals;
+mod resolving;
 mod revocations;
 mod roles;
 mod switches;
@@ -141,6 +144,22 @@ impl Node {
         }));
         self.done(PairChange::Set(SetPair { revision, pair }).command())
             .await;
+    }
+
+    async fn unpair(&self) {
+        self.done(PairChange::Uncover(self.photos()).command()).await;
+        let revision = self.pair().revision;
+        self.done(PairChange::Set(SetPair { revision, pair: None }).command())
+            .await;
+        Box::pin(forget(&self.service)).await.unwrap();
+    }
+
+    async fn delete_user(&self, name: &str) {
+        let name = PrincipalName::new(name).unwrap();
+        let user = queries::user(&self.world.metadata.local(), &name)
+            .unwrap()
+            .unwrap();
+        self.done(store::put_user(&name, user.revision, None)).await;
     }
 
     fn pair(&self) -> PairRecord {

@@ -7,11 +7,7 @@ async fn former_replicas_are_converted() {
     let (a, b) = Box::pin(sites("", "")).await;
     let replica = b.photos();
     for node in [&a, &b] {
-        node.done(PairChange::Uncover(node.photos()).command()).await;
-        let revision = node.pair().revision;
-        node.done(PairChange::Set(SetPair { revision, pair: None }).command())
-            .await;
-        forget(&node.service).await.unwrap();
+        node.unpair().await;
     }
     let offered = offer(&a.service, &a.key("link")).await.unwrap();
     for convert in [false, true] {
@@ -56,11 +52,7 @@ async fn an_offer_is_refused_for_clashes_and_own_buckets() {
 async fn pairing_again_widens_no_rights() {
     let (a, b) = Box::pin(sites("", "")).await;
     for node in [&a, &b] {
-        node.done(PairChange::Uncover(node.photos()).command()).await;
-        let revision = node.pair().revision;
-        node.done(PairChange::Set(SetPair { revision, pair: None }).command())
-            .await;
-        forget(&node.service).await.unwrap();
+        node.unpair().await;
     }
     b.edit("app", |user| user.disabled = true).await;
     b.done(set_policy(b.photos(), "")).await;

@@ -148,21 +148,7 @@ async fn a_resolve_keeps_the_revocations_of_both_sites() {
 }
 
 #[tokio::test]
-async fn a_resolve_refuses_what_the_winner_cannot_revoke() {
-    let (a, b) = Box::pin(sites(ANN, "")).await;
-    b.edit("ann", |user| user.disabled = true).await;
-    let refusal = b.resolve(true).await.unwrap_err().to_string();
-    assert!(
-        refusal.contains("user/ann:") && refusal.contains("settings declare"),
-        "{refusal}"
-    );
-    assert_eq!(a.sync().await, ["user/ann"]);
-    assert!(!b.accepts("ann-key"));
-    shut_down([a, b]).await;
-}
-
-#[tokio::test]
-async fn a_resolve_deletes_no_group_before_users_have_its_denies() {
+async fn an_unsettled_user_holds_up_no_unrelated_group() {
     let (a, b) = Box::pin(sites("", "")).await;
     let key = EntityKind::Group.key("team");
     let added = a.service.edit_entity(&key, |_| Ok(Some(EntityRecord::default())));
@@ -173,8 +159,8 @@ async fn a_resolve_deletes_no_group_before_users_have_its_denies() {
     b.edit("app", |user| user.keys.truncate(1)).await;
 
     let refusal = b.resolve(true).await.unwrap_err().to_string();
-    assert!(refusal.contains("group/team: settle"), "{refusal}");
-    assert!(b.entry("group/team").await.is_some());
+    assert!(refusal.contains("user/app:"), "{refusal}");
+    assert!(b.entry("group/team").await.is_none());
     shut_down([a, b]).await;
 }
 
