@@ -177,8 +177,13 @@ impl SiteCommand {
             } => {
                 if catalog.is_some() {
                     eprintln!(
-                        "holdfast: warning: where this site has changed a user or bucket, both sites keep only the rights that both give; grant the others again at the primary"
+                        "holdfast: warning: where this site has changed the rights of a user or bucket, both sites keep only the rights that both give; grant the others again at the primary"
                     );
+                    let mut preview = options.clone();
+                    preview.preview_catalog.clone_from(&catalog);
+                    for loss in client.resolve_site(preview).await?.into_inner().warnings {
+                        eprintln!("  {}", printable(&loss));
+                    }
                 }
                 if !yes {
                     consent::obtain("settle all such differences this way").await?;

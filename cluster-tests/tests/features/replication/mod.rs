@@ -1,6 +1,7 @@
 //! Bucket replication between two clusters, and to MinIO.
 
 mod locks;
+mod rehearsal;
 mod site;
 mod site_roles;
 pub(crate) mod whole_sites;

@@ -89,7 +89,7 @@ pub(crate) fn switch(from: &Machine, to: &Machine) {
     });
 }
 
-fn create_user(site: &Machine, name: &str) -> Key {
+pub(super) fn create_user(site: &Machine, name: &str) -> Key {
     site.admin(&format!("users create {name} --buckets * --create-buckets"))
         .expect(0);
     let key = site

@@ -21,9 +21,12 @@ use api_admin::proto::sites_server::Sites;
 use api_admin::proto::{SiteInvitation, SiteOptions, SitePairing, SiteStatus};
 use futures_util::FutureExt;
 use node_common::audit;
+use raft_types::pair::PairRecord;
 use tonic::{Request, Response, Status};
 
+use self::channel::Channel;
 use crate::administrator::Administrator;
+use crate::service::AdminService;
 
 type Reply<T = SiteStatus> = Result<Response<T>, Status>;
 
@@ -70,13 +73,18 @@ impl Sites for Administrator {
         let keeps_primary = is_first(request.get_ref().catalog.as_deref(), ["primary", "standby"])?;
         let keeps_versions = is_first(request.get_ref().versions.as_deref(), ["keep", "discard"])?;
         let (pair, channel) = control::connect(service).await?;
+        if let Some(keeps) = is_first(
+            request.get_ref().preview_catalog.as_deref(),
+            ["primary", "standby"],
+        )? {
+            let mut status = status::stored(service).await?;
+            status.warnings = catalog::preview(service, &pair, &channel, keeps).boxed().await?;
+            return Ok(Response::new(status));
+        }
         audit!(WARN, "admin.site", %admin, keeps_primary, keeps_versions, "admin is resolving differences");
-        if let Some(keeps) = keeps_primary {
-            catalog::resolve(service, &pair, &channel, keeps).boxed().await?;
-        }
-        if let Some(keeps) = keeps_versions {
-            removals::resolve(service, &pair, &channel, keeps).boxed().await?;
-        }
+        resolve(service, &pair, &channel, keeps_primary, keeps_versions)
+            .boxed()
+            .await?;
         Ok(Response::new(status::stored(service).await?))
     }
 
@@ -94,6 +102,46 @@ impl Sites for Administrator {
         catalog::forget(service).boxed().await?;
         Ok(Response::new(status::stored(service).await?))
     }
+}
+
+/// Settles all that it can, and then names everything that remains.
+async fn resolve(
+    service: &AdminService,
+    pair: &PairRecord,
+    channel: &Channel,
+    keeps_primary: Option<bool>,
+    keeps_versions: Option<bool>,
+) -> Result<(), Error> {
+    let mut unsettled = None;
+    if let Some(keeps) = keeps_primary {
+        catalog::check_gives_way(pair, keeps)?;
+        unsettled = catalog::resolve(service, pair, channel, keeps)
+            .boxed()
+            .await
+            .err();
+    }
+    let mut errors = Vec::new();
+    if let Some(keeps) = keeps_versions {
+        errors.extend(catalog::until_rejoined(service).boxed().await.err());
+        errors.extend(
+            removals::resolve(service, pair, channel, keeps)
+                .boxed()
+                .await
+                .err(),
+        );
+        // A bucket's deletion may have waited for those versions.
+        if unsettled.is_some()
+            && let Some(keeps) = keeps_primary
+        {
+            unsettled = catalog::resolve(service, pair, channel, keeps)
+                .boxed()
+                .await
+                .err();
+        }
+    }
+    errors.extend(unsettled);
+    let join = |first: Error, next: Error| Error::Refused(format!("{first}. {next}"));
+    errors.into_iter().reduce(join).map_or(Ok(()), Err)
 }
 
 fn is_first(choice: Option<&str>, [first, second]: [&str; 2]) -> Result<Option<bool>, Error> {

@@ -138,6 +138,8 @@ features! {
     OrderedRemovals since 9: "a standby's removals wait for a complete state, and unsent writes undo no delete",
     /// An Allow may name unknown actions, and notification rules can send MinIO's event names.
     ClientCompatibility since 9: "unknown actions in an `Allow`, and MinIO's `eventName`",
+    /// A site records the rights on which it last agreed with the other, and that site's changes reach declared users.
+    CatalogBaselines since 9: "rehearsals at a standby, and `site resolve` narrows only where rights were changed",
     /// A site pair remembers the history window that it replaces.
     SiteWindows since 9: "a promoted site gets its own history windows back",
 }

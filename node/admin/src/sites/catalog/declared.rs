@@ -76,19 +76,22 @@ fn with_user(catalog: &Catalog, name: &PrincipalName, new: &UserEntry) -> Option
     let escaped = |text: &str| text.replace('$', "$$");
     let actions = Vec::from_iter(key.actions.iter().map(|action| action.name()));
     let scopes = Vec::from_iter(key.scopes.iter().map(|scope| escaped(scope)));
+    let prefix = scopes.first().and_then(|scope| Some(scope.split_once('/')?.1));
     let secret = escaped(std::str::from_utf8(&key.secret).ok()?);
     let edited = catalog.settings.edited(|all| {
         edit_key_lists(all, |list, is_of_users| {
             for one in list.iter_mut().filter(|one| one["access_key_id"] == key.id) {
                 one["secret_access_key"] = json!(secret);
                 one["actions"] = json!(actions);
-                one["scopes"] = json!(scopes);
                 if is_of_users {
+                    one["scopes"] = json!(scopes);
                     one["allowed_buckets"] = json!(new.user.buckets);
                     one["create_buckets"] = new.user.create_buckets.into();
+                } else {
+                    one["prefix"] = json!(prefix);
                 }
                 if let Some(fields) = one.as_object_mut() {
-                    fields.retain(|_, value| !value.as_array().is_some_and(Vec::is_empty));
+                    fields.retain(|_, value| !value.is_null() && *value != json!([]));
                 }
             }
         });

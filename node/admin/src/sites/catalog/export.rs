@@ -157,7 +157,7 @@ impl Catalog {
             view: view.clone(),
             declared: declared_users(&settings, &revoked),
             secret: Arc::clone(&agreement.secret),
-            has_level_9: queries::has_feature(view, Feature::ClientCompatibility).map_err(fault)?,
+            has_level_9: queries::has_feature(view, Feature::CatalogBaselines).map_err(fault)?,
             roles: settings.to_json().map_err(internal)?["oidc"]["roles"].take(),
             named_keys: BTreeMap::from_iter(named_keys::all(view).map_err(fault)?),
             hosts: queries::website_hosts(view).map_err(fault)?,

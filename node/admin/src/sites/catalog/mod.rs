@@ -293,13 +293,18 @@ pub(super) async fn resolve(
     refuse_any(&problems)
 }
 
-/// The other site's state of each entry that `resolve` settles.
-async fn disputed(site: Site<'_>, channel: &Channel, keeps_primary: bool) -> Result<Vec<Indexed>, Error> {
-    if keeps_primary == site.pair.state.sends() {
+pub(super) fn check_gives_way(pair: &PairRecord, keeps_primary: bool) -> Result<(), Error> {
+    if keeps_primary == pair.state.sends() {
         return Err(Error::Refused(
             "run this at the other site, which gives way".to_owned(),
         ));
     }
+    Ok(())
+}
+
+/// The other site's state of each entry that `resolve` settles.
+async fn disputed(site: Site<'_>, channel: &Channel, keeps_primary: bool) -> Result<Vec<Indexed>, Error> {
+    check_gives_way(site.pair, keeps_primary)?;
     let theirs = index(channel, Vec::new()).await?;
     let (_, items) = survey(site.service).await?;
     let mut disputed = Vec::new();

@@ -32,10 +32,10 @@ pub(in crate::sites) async fn forget(service: &AdminService) -> Result<(), Error
     let (catalog, items) = survey(service).await?;
     let mut names = Vec::new();
     for item in &items {
-        let is_shared = item.row.revision > 0 && !item.is_rejoining();
+        let has_row = item.row.revision > 0 && !item.is_rejoining();
         let is_settled =
             item.baseline.stamps.first() == item.row.stamps.last() && catalog.matches_baseline(item);
-        if item.baseline.revision > 0 && is_shared && !is_settled {
+        if item.baseline.revision > 0 && has_row && (item.row.is_local || !is_settled) {
             names.push(baseline::row_name(&item.name));
         }
     }
@@ -104,28 +104,39 @@ pub(in crate::sites) async fn rejoin(
     let names = recognized(&catalog, &items, &offer).map_err(fault)?;
     let offered = by_name(offer);
     items.retain(|item| names.contains(&item.name));
-    let mark = |item: &Item| Mirror {
-        pair_revision: pair.revision,
-        name: item.name.clone(),
-        record: Some(MirroredRecord {
-            digest: item.digest,
-            revision: item.row.revision + 1,
-            ..MirroredRecord::default()
-        }),
-        command: None,
-    };
     for chunk in items.chunks(ROWS_PER_COMMAND) {
-        let others = chunk[1..].iter().map(mark);
-        let mut commands = Vec::from_iter(others.map(|mirror| Command::Mirror(Box::new(mirror))));
-        // A bucket that the primary has deleted must admit its removals. Any other is covered with its entry.
-        for item in chunk.iter().filter(|item| !offered.contains_key(&item.name)) {
-            commands.extend(item.bucket.map(|bucket| PairChange::Cover(bucket).command()));
-        }
+        let mark = |item: &Item| marked(pair, item, offered.contains_key(&item.name));
         let mut first = mark(&chunk[0]);
+        let mut commands = Vec::from_iter(first.command.take());
+        for item in &chunk[1..] {
+            commands.push(Command::Mirror(Box::new(mark(item))));
+        }
         first.command = Some(Command::Batch(Batch { commands }));
         execute(service, first).await?;
     }
     Ok(())
+}
+
+fn marked(pair: &PairRecord, item: &Item, is_offered: bool) -> Mirror {
+    let mut row = MirroredRecord {
+        digest: item.digest,
+        revision: item.row.revision + 1,
+        ..MirroredRecord::default()
+    };
+    // A bucket that the primary has deleted is shared as before, so that its removals and its deletion apply. Any other
+    // is covered when its entry arrives.
+    let deleted = item.bucket.filter(|_| !is_offered);
+    if deleted.is_some() {
+        row.stamps.extend(item.baseline.stamps.first());
+        row.bucket = deleted;
+        row.documents_revision = item.documents_revision;
+    }
+    Mirror {
+        pair_revision: pair.revision,
+        name: item.name.clone(),
+        record: Some(row),
+        command: deleted.map(|bucket| PairChange::Cover(bucket).command()),
+    }
 }
 
 /// Waits until the pair covers the rejoining buckets. `resolve --versions` would otherwise pass over them.
