@@ -7,7 +7,7 @@ use raft_types::pair::removals::{QueueEdit, QueueEdits, Removal};
 use raft_types::records::VersionName;
 use raft_types::replication::{Progress, TrackedRecord};
 
-use super::listing::Walk;
+use super::listing::{Local, Remote, Walk};
 use super::send::Item;
 use super::{Discard, Error, Link};
 
@@ -67,6 +67,7 @@ impl Link {
     pub async fn resolve_extras(&self, keeps: bool) -> Result<(), Error> {
         let mut discard = Discard::new(&self.gateway, self.bucket, self.period())?;
         let mut walk = Walk::new(self, None);
+        walk.examines = !keeps;
         while let Some(key) = walk.next_key().await? {
             if let Some(problem) = &key.problem {
                 return Err(Error::bucket(format!("{:?}: {problem}", key.key.as_str())));
@@ -74,11 +75,22 @@ impl Link {
             for (local, replica) in key.here.iter().zip(self.replicas(&key)) {
                 if replica.is_none() && keeps {
                     self.mark(&[local.mark(Progress::Missing)]).await?;
-                } else if replica.is_none() {
+                } else if !keeps && replica.is_none_or(|remote| has_own_tags(local, remote)) {
                     discard.remove(std::slice::from_ref(&local.listed)).await?;
                 }
             }
         }
         discard.finish()
     }
+}
+
+/// Whether this standby has changed the tags or ACL of a version that the primary can send again. Attributes only move
+/// to later revisions, so the change can be undone only with the whole version.
+fn has_own_tags(local: &Local, remote: &Remote) -> bool {
+    let (Some(there), None) = (&remote.listed, remote.finding) else {
+        return false;
+    };
+    let own = local.listed.replica.revisions.tags;
+    let theirs = there.replica.revisions.tags;
+    own > theirs || (own == theirs && local.listed.tags != there.tags)
 }
