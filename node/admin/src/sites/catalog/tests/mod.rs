@@ -30,7 +30,7 @@ use raft_machine::queries;
 use raft_types::commands::{
     BucketTarget, ConfigureBucket, CreateBucket, DeleteBucket, PutFormerName, SetBucketOwner,
 };
-use raft_types::current::{Command, DocumentKind, Outcome, Rejection, Table};
+use raft_types::current::{Command, DocumentKind, Mirror, Outcome, Rejection, Table};
 use raft_types::named_key::{Grantee, KeyName, NamedKeyChange};
 use raft_types::pair::catalog::UserEntry;
 use raft_types::pair::control::Greeting;
