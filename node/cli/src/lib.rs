@@ -89,7 +89,7 @@ Exit codes: 0 success (`status`: healthy); 1 refused or failed (`status`: proble
 reachable, or no leader.";
 
 #[derive(Args)]
-#[command(after_help = HELP, mut_subcommands = tree::present)]
+#[command(after_help = HELP, mut_args = tree::list_as_global, mut_subcommands = tree::present)]
 pub struct AdminArgs {
     #[command(flatten)]
     node: Node,

@@ -14,7 +14,10 @@
 #[cfg(test)]
 pub(crate) mod captured;
 mod demo;
+mod examples;
 mod heal;
+#[cfg(test)]
+mod manual_tests;
 mod ownership;
 mod pki;
 mod rebuild;
@@ -68,6 +71,7 @@ refused, and a restart will not help.";
 /// A clustered S3 gateway: one S3 endpoint, several storage backends behind it.
 #[derive(Parser)]
 #[command(name = "holdfast", version, max_term_width = 100, after_help = EXIT_CODES)]
+#[command(mut_subcommands = examples::attach)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

@@ -7,7 +7,7 @@ mod tests;
 
 use std::path::PathBuf;
 
-use clap::{Args, Command, Subcommand};
+use clap::{Arg, Args, Command, Subcommand};
 
 use self::compat::FormerCommand;
 pub(crate) use self::dispatch::execute;
@@ -245,6 +245,11 @@ pub(crate) enum RecoveryCommand {
     Quarantine(QuarantineArgs),
     /// Show the report of `holdfast rebuild` and whether the rebuild has been accepted.
     Rebuild(RebuildArgs),
+}
+
+/// Gives the options of `admin` itself a section of `--help`, which clap prints after a command's own options.
+pub(crate) fn list_as_global(option: Arg) -> Arg {
+    option.help_heading("Global options")
 }
 
 /// Prepares a top-level command for `--help`.

@@ -100,6 +100,22 @@ fn grant_refuses_read_with_write() {
 }
 
 #[test]
+fn help_lists_own_options_first() {
+    let line = "admin access users create --help";
+    let help = admin()
+        .try_get_matches_from(line.split(' '))
+        .unwrap_err()
+        .to_string();
+    let (own, global) = help.split_once("Global options:").unwrap();
+    for option in ["--buckets", "--with-key"] {
+        assert!(own.contains(option), "{help}");
+    }
+    for option in ["--addr", "--data-dir", "--json", "--timeout"] {
+        assert!(global.contains(option) && !own.contains(option), "{help}");
+    }
+}
+
+#[test]
 fn help_fits_one_screen() {
     let mut admin = admin();
     assert!(
