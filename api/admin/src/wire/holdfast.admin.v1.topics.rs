@@ -13221,6 +13221,10 @@ pub struct SiteOptions {
     /// For ResolveSite: "keep" or "discard" the versions that only the standby has.
     #[prost(string, optional, tag = "5")]
     pub versions: ::core::option::Option<::prost::alloc::string::String>,
+    /// For ResolveSite, instead of `catalog` and `versions`: changes nothing, and lists in `warnings` what this value of
+    /// `catalog` would take from each site.
+    #[prost(string, optional, tag = "6")]
+    pub preview_catalog: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
