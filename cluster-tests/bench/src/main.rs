@@ -46,7 +46,7 @@ struct SuiteArguments {
     /// The holdfast binary to test. The slow-disk benchmark needs holdfast-powercut in the same directory.
     #[arg(long)]
     holdfast: PathBuf,
-    /// An earlier holdfast binary, which minio, speed, peers and counts measure too.
+    /// An earlier holdfast binary, which minio, speed, peers, counts and idle measure too.
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// The binary that measures metadata size, from the same build.

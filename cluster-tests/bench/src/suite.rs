@@ -75,11 +75,12 @@ pub(crate) enum Part {
     Migration,
     /// Only the migration of 8 MiB objects, compared with rclone.
     MigrationLarge,
-    /// CPU of idle nodes with every job enabled.
+    /// CPU of idle nodes with every job enabled, and CPU, memory and syncs of an idle cluster from `holdfast init`.
     Idle,
     /// Latency and memory with a tenth of --objects and with all of them.
     Scale,
-    /// At the same two sizes: Raft snapshots, log backups during a full backup, a new disk, repair and scrub.
+    /// At the same two sizes: Raft snapshots, log backups during a full backup, a new disk, repair, idle nodes,
+    /// status after a restart, and scrub.
     Growth,
     /// Memory, time and backend requests of `restore --dry-run` with a large bucket.
     RestoreDrill,

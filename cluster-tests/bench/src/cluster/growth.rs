@@ -9,6 +9,7 @@ use cluster_tests_kit::wait;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::idle;
 use super::init_cluster::{InitCluster, Machine};
 use super::small_objects::{count_replicas, repair, write, write_batch};
 use crate::report::{Figure, Goal, Report};
@@ -64,6 +65,9 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
         record(log_backups(plan, &cluster));
         record(new_disk(plan, &cluster));
         record(repair(plan, &mut cluster, write_rate));
+        record(idle::settled_cpu(&cluster));
+        record(Ok(idle::memory(&cluster)));
+        record(status_after_restart(plan, &mut cluster));
         record(scrub(plan, &cluster));
         record(scrub_warning(plan, &cluster));
         if let Some(error) = errors.into_iter().next() {
@@ -185,8 +189,39 @@ fn new_disk(plan: &Plan, cluster: &InitCluster) -> Result<Figure, SuiteError> {
     ))
 }
 
+/// From the start of a follower's process until its status has counted all replicas.
+fn status_after_restart(plan: &Plan, cluster: &mut InitCluster) -> Result<Figure, SuiteError> {
+    let address = cluster.leader()?.address;
+    let follower = cluster.nodes.iter().position(|node| node.address != address);
+    let follower = follower.ok_or(SuiteError::NoLeader)?;
+    await_redundancy(plan, &cluster.machines[follower])?;
+    cluster.restart(&plan.holdfast, follower)?;
+    let ready = Instant::now();
+    await_redundancy(plan, &cluster.machines[follower])?;
+    let took = cluster.nodes[follower].ready_after + ready.elapsed();
+    let name = "status is right after a clean restart";
+    Ok(figure(name, took.as_secs_f64(), "s", Goal::Under(10.0)))
+}
+
+/// Waits until the node's status says that the cluster can survive a node failure.
+fn await_redundancy(plan: &Plan, machine: &Machine) -> Result<(), SuiteError> {
+    let mut status = Value::Null;
+    let reported = wait::blocking(LIMIT, POLL, || {
+        // A problem may change the exit code.
+        let printed = machine
+            .admin_command(&plan.holdfast)
+            .arg("status")
+            .output()
+            .ok()?;
+        status = serde_json::from_slice(&printed.stdout).ok()?;
+        (status["health"]["survivable_node_failures"].as_u64()? > 0).then_some(())
+    });
+    reported.ok_or_else(|| SuiteError::Invalid(format!("status reports no survivable failure: {status}")))
+}
+
 /// Sets a period that cannot be met, so that scrub runs at its full speed.
 fn scrub(plan: &Plan, cluster: &InitCluster) -> Result<Figure, SuiteError> {
+    idle::settle(cluster)?;
     let (machine, node) = leader(cluster)?;
     let shown = output(machine.admin_command(&plan.holdfast).args(["settings", "show"]))?;
     let mut shown: Value = serde_json::from_slice(&shown).map_err(io::Error::other)?;
@@ -206,7 +241,12 @@ fn scrub(plan: &Plan, cluster: &InitCluster) -> Result<Figure, SuiteError> {
     let before = before.ok_or_else(|| SuiteError::Invalid("timed out waiting for the scrub".to_owned()))?;
     std::thread::sleep(SCRUB_TIME);
     let rate = (checks() - before) / SCRUB_TIME.as_secs_f64();
-    Ok(figure("replicas scrubbed", rate, "per second", Goal::None))
+    Ok(figure(
+        "replicas scrubbed, once settled",
+        rate,
+        "per second",
+        Goal::None,
+    ))
 }
 
 fn scrub_warning(plan: &Plan, cluster: &InitCluster) -> Result<Figure, SuiteError> {

@@ -121,6 +121,14 @@ impl InitCluster {
         Ok(self.nodes[number].wait_until_ready()?)
     }
 
+    /// Stops a node cleanly, starts it again, and waits until it is ready.
+    pub(super) fn restart(&mut self, binary: &Path, number: usize) -> Result<(), SuiteError> {
+        self.nodes.remove(number).stop()?;
+        let node = self.machines[number].serve(Command::new(binary))?;
+        self.nodes.insert(number, node);
+        Ok(self.nodes[number].wait_until_ready()?)
+    }
+
     /// Kills the nodes and deletes their directories.
     pub(super) fn remove(self) -> std::io::Result<()> {
         drop(self.nodes);

@@ -7,6 +7,7 @@ mod counts;
 mod faults;
 mod growth;
 mod history;
+mod idle;
 mod init_cluster;
 mod kms;
 mod migration;
@@ -94,6 +95,7 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     }
     if wanted(Part::Idle) {
         scale::idle(plan, report)?;
+        idle::measure(plan, report)?;
     }
     if wanted(Part::Scale) {
         scale::measure(plan, report)?;

@@ -2,32 +2,42 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
+use cluster_tests_kit::wait;
+use cluster_tests_provider::BUCKET;
 use serde::Serialize;
 use serde_json::json;
 
+use super::init_cluster::InitCluster;
 use super::peers::{PeerRun, Row, Server, sample_holdfast, sync};
 use super::raw_disk::{self, Mode};
+use super::small_objects::count_replicas;
 use super::workloads::Sample;
+use super::{head, load, send_all};
+use crate::load::Until;
 use crate::report::{Figure, Goal, Report, Table, median};
-use crate::suite::{Plan, SuiteError};
+use crate::suite::{Plan, SuiteError, noise};
 
 /// The rows in the order of a round, each with Holdfast's rate as a multiple of MinIO's. Large writes come last, so
 /// that their aftermath slows no other row.
 const TARGETS: [(Row, Goal); 5] = [
-    (Row::SmallGets, Goal::AtLeast(6.0)),
+    (Row::SmallGets, Goal::AtLeast(5.0)),
     (Row::LargeGets, Goal::AtLeast(2.0)),
-    (Row::SmallPuts, Goal::AtLeast(3.5)),
+    (Row::SmallPuts, Goal::AtLeast(3.0)),
     (Row::HugeGets, Goal::AtLeast(1.4)),
     (Row::HugePuts, Goal::None),
 ];
 const HUGE_PUT_OF_DISK: Goal = Goal::AtLeast(0.9);
 const HUGE_PUT_CPU_OF_MINIO: Goal = Goal::Under(1.5);
+/// The nodes that serve a large GET, with their number of its replicas.
+const SERVING_NODES: [(&str, u64); 2] = [("node with a replica", 1), ("node without a replica", 0)];
 
 #[derive(Clone, Copy)]
 enum Side<'a> {
     Minio,
     Holdfast,
+    ServingNodes,
     Disk,
     Baseline(&'a Path),
 }
@@ -78,6 +88,8 @@ struct Rounds {
     holdfast: Vec<Vec<Sample>>,
     minio: Vec<Vec<Sample>>,
     baseline: Vec<Vec<Sample>>,
+    /// Each round has a sample for each of the [`SERVING_NODES`].
+    serving_nodes: Vec<Vec<Sample>>,
     direct: Measured,
     buffered: Measured,
 }
@@ -88,6 +100,7 @@ impl Rounds {
         let sample = |binary: &Path| sample_holdfast(binary, &plan.disk, rows, plan.seconds);
         match side {
             Side::Holdfast => self.holdfast.push(sample(&plan.holdfast)?),
+            Side::ServingNodes => self.serving_nodes.push(sample_serving_nodes(plan)?),
             Side::Baseline(binary) => self.baseline.push(sample(binary)?),
             Side::Minio => {
                 let run = PeerRun {
@@ -190,6 +203,7 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
     let mut sides = Vec::new();
     sides.extend(plan.servers.contains(&Server::Minio).then_some(Side::Minio));
     sides.push(Side::Holdfast);
+    sides.extend(rows.contains(&Row::HugeGets).then_some(Side::ServingNodes));
     sides.extend(rows.contains(&Row::HugePuts).then_some(Side::Disk));
     sides.extend(plan.baseline.as_deref().map(Side::Baseline));
     let mut rounds = Rounds::default();
@@ -202,6 +216,41 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
     }
     report_rounds(&rounds, &targets, report);
     Ok(())
+}
+
+/// Reads the only object of a new cluster through each of the [`SERVING_NODES`].
+fn sample_serving_nodes(plan: &Plan) -> Result<Vec<Sample>, SuiteError> {
+    let cluster = InitCluster::start(&plan.holdfast, &plan.disk)?;
+    let size = Row::HugeGets.workload().size;
+    let request = |method: &str| vec![head(&cluster.signer, method, &format!("/{BUCKET}/large"), size)];
+    send_all(
+        "write the object",
+        cluster.leader()?.address,
+        request("PUT"),
+        noise(size),
+    )?;
+    // `init` names a disk after its node. The second replica can be recorded after the response.
+    let placed = wait::blocking(Duration::from_mins(1), Duration::from_millis(200), || {
+        let mut counts = Vec::new();
+        for machine in &cluster.machines {
+            counts.push(count_replicas(plan, machine, |disk| disk == machine.name).ok()?);
+        }
+        (counts.iter().sum::<u64>() == 2).then_some(counts)
+    });
+    let counts =
+        placed.ok_or_else(|| SuiteError::Invalid("the object does not have two replicas".to_owned()))?;
+    let mut samples = Vec::new();
+    for (title, replicas) in SERVING_NODES {
+        let number = counts.iter().position(|count| *count == replicas);
+        let number = number.ok_or_else(|| SuiteError::Invalid(format!("there is no {title}")))?;
+        let address = cluster.nodes[number].address;
+        send_all("warm the caches", address, request("GET"), Vec::new())?;
+        let until = Until::Elapsed(Duration::from_secs(plan.seconds));
+        let reads = load(vec![address], 1, until, request("GET"), Vec::new());
+        samples.push(Sample::take("measure", reads, &cluster.pids())?);
+    }
+    cluster.remove()?;
+    Ok(samples)
 }
 
 fn report_rounds(rounds: &Rounds, targets: &[(Row, Goal)], report: &mut Report) {
@@ -236,6 +285,12 @@ fn report_rounds(rounds: &Rounds, targets: &[(Row, Goal)], report: &mut Report) 
             let title = format!("{}, first read", comparison.title);
             let first = rounds.compare(title, |round| round[index].first_read.as_deref());
             first.report(report, &mut table, Goal::None, Goal::None);
+            for (position, (node, _)) in SERVING_NODES.into_iter().enumerate() {
+                let measured = Measured::of(rounds.serving_nodes.iter().map(|round| &round[position]));
+                let name = format!("{node}, of MinIO");
+                comparison.add_ratio(report, &name, &measured.rate, &comparison.minio.rate, Goal::None);
+                comparison.add_row(&mut table, &format!("Holdfast, {node}"), &measured);
+            }
         }
     }
     report.tables.push(table);

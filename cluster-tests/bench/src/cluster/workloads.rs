@@ -120,7 +120,7 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    fn take(step: &'static str, requests: Load, pids: &[u32]) -> Result<Self, SuiteError> {
+    pub(super) fn take(step: &'static str, requests: Load, pids: &[u32]) -> Result<Self, SuiteError> {
         let clock = CpuClock::of(pids.to_vec());
         let outcome = checked(step, requests.run()?)?;
         Ok(Self {

@@ -43,6 +43,8 @@ const PROBE_CLIENTS: usize = 32;
 
 const NO_FAILURE: Goal = Goal::Under(1.0);
 const MEMORY_MIB: Goal = Goal::Under(1024.0);
+/// Of a small GET beside clients that are slow from their start.
+const P99_MS: Goal = Goal::Under(15.0);
 const P99_GROWTH: Goal = Goal::Under(2.0);
 
 struct Finished {
@@ -99,7 +101,8 @@ fn run(cluster: &InitCluster, fast_start: usize) -> Result<Vec<Figure>, SuiteErr
 
     let mut figures = transfer_figures(&finished, Direction::Upload, &probed);
     figures.extend(transfer_figures(&finished, Direction::Download, &probed));
-    figures.extend(probe_figures(&before, &during?));
+    let p99_goal = if fast_start == 0 { P99_MS } else { Goal::None };
+    figures.extend(probe_figures(&before, &during?, p99_goal));
     for (machine, node) in cluster.machines.iter().zip(&cluster.nodes) {
         let role = if node.address == address { " (serving)" } else { "" };
         let name = format!("peak memory of {}{role}", machine.name);
@@ -196,10 +199,10 @@ fn transfer_figures(finished: &[Finished], direction: Direction, probed: &Range<
     ]
 }
 
-fn probe_figures(before: &Outcome, during: &Outcome) -> [Figure; 4] {
-    let p99 = |name: &str, outcome: &Outcome| Figure {
+fn probe_figures(before: &Outcome, during: &Outcome, p99_goal: Goal) -> [Figure; 4] {
+    let p99 = |name: &str, outcome: &Outcome, goal: Goal| Figure {
         detail: json!(outcome),
-        ..figure(name, outcome.p99_us as f64 / 1e3, "ms", Goal::None)
+        ..figure(name, outcome.p99_us as f64 / 1e3, "ms", goal)
     };
     // Refused requests have no latency, and must not pass for fast ones.
     let growth = match during.failed {
@@ -208,8 +211,8 @@ fn probe_figures(before: &Outcome, during: &Outcome) -> [Figure; 4] {
     };
     [
         figure("failed 4 KiB GETs", during.failed as f64, "", NO_FAILURE),
-        p99("4 KiB GET, p99 before", before),
-        p99("4 KiB GET, p99 during", during),
+        p99("4 KiB GET, p99 before", before, Goal::None),
+        p99("4 KiB GET, p99 during", during, p99_goal),
         figure("4 KiB GET, growth of p99", growth, "times", P99_GROWTH),
     ]
 }
