@@ -2,7 +2,7 @@
 
 use std::os::fd::AsFd;
 
-use raft_time::host::{Access, simulator};
+use raft_time::host::{Access, Cost, count, simulator};
 use rustix::fs::StatVfs;
 use rustix::io::{Errno, Result};
 
@@ -22,7 +22,13 @@ pub(crate) fn change<T>(file: impl AsFd, kind: Access, call: impl FnOnce() -> Re
 
 pub(crate) fn fdatasync(file: impl AsFd) -> Result<()> {
     access(&file, Access::Sync)?;
+    count(Cost::DiskSync);
     rustix::fs::fdatasync(file)
+}
+
+pub(crate) fn fsync(folder: impl AsFd) -> Result<()> {
+    count(Cost::DiskSync);
+    rustix::fs::fsync(folder)
 }
 
 pub(crate) fn fstatvfs(file: impl AsFd) -> Result<StatVfs> {

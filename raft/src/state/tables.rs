@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use raft_machine::{Cursor, ReadTables, StorageFault};
+use raft_time::host::{self, Cost};
 use rocksdb::{DB, DBRawIteratorWithThreadMode, ErrorKind, ReadOptions, ReadTier, Snapshot};
 
 use super::meta::FIRST_TABLE_KEY;
@@ -51,6 +52,7 @@ impl<'a> Tables<'a> {
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageFault> {
+        host::count(Cost::Lookup);
         let found = self
             .db
             .get_pinned_opt(key, &self.options())
@@ -129,6 +131,7 @@ impl ReadTables for Tables<'_> {
 impl TablesCursor<'_> {
     /// An iterator ends the same way at the end of its range and at an error.
     fn checked(&self, operation: &'static str) -> Result<(), StorageFault> {
+        host::count(Cost::CursorStep);
         if self.iterator.valid() {
             return Ok(());
         }

@@ -37,6 +37,23 @@ pub trait Simulator {
     fn space(&self, file: BorrowedFd<'_>) -> Option<DiskSpace>;
     /// Observes an access to `file`, and may fail it with an errno.
     fn disk(&self, file: BorrowedFd<'_>, access: Access) -> Result<(), i32>;
+    /// Observes one unit of work.
+    #[doc(hidden)]
+    fn count(&self, _cost: Cost) {}
+}
+
+/// A unit of work that has no metric.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cost {
+    /// A read of one row from RocksDB.
+    Lookup,
+    /// A seek or step of a RocksDB iterator.
+    CursorStep,
+    /// A sync of a backend's file or directory.
+    DiskSync,
+    /// A synced write that tests a disk.
+    DiskProbe,
 }
 
 /// The capacity of a simulated disk.
@@ -78,6 +95,15 @@ pub fn simulator() -> Option<&'static dyn Simulator> {
         SIMULATOR.get()
     } else {
         None
+    }
+}
+
+/// Reports work to the simulator. Compiles to nothing in a release build.
+#[doc(hidden)]
+#[inline]
+pub fn count(cost: Cost) {
+    if let Some(simulator) = simulator() {
+        simulator.count(cost);
     }
 }
 

@@ -277,7 +277,7 @@ impl Tree {
 
 /// Syncs a directory's entries.
 pub(super) fn sync_folder(folder: &OwnedFd) -> Result<(), Failure> {
-    rustix::fs::fsync(folder).map_err(Failure::changing("sync the directory"))
+    crate::host::fsync(folder).map_err(Failure::changing("sync the directory"))
 }
 
 /// The parent directory's path; empty for entries in the root.

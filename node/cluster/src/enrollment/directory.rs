@@ -29,6 +29,7 @@ pub struct Directory {
 
 /// Writes and syncs a file without a name.
 pub(crate) async fn try_write(path: &Path) -> io::Result<()> {
+    raft_time::host::count(raft_time::host::Cost::DiskProbe);
     let path = path.to_owned();
     let write = move || {
         let mut file = tempfile::tempfile_in(path)?;

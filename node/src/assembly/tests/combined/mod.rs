@@ -24,6 +24,7 @@ mod clients;
 mod clocks;
 mod cluster;
 mod coded_recoveries;
+mod costs;
 mod coverage;
 mod declarations;
 mod feeds;

@@ -88,9 +88,8 @@ pub(super) enum Fault {
 }
 
 impl World {
-    /// The lowest bits of the seed choose encryption, a restore window, single copies of backups, storage classes
-    /// and three nodes. [`PAST`] turns history on. With [`TIMED`], the other bits only seed the choice of a world.
-    pub(super) fn new(seed: u64) -> Self {
+    /// The files and base configuration of one node with two directories.
+    pub(super) fn unstarted(seed: u64) -> Self {
         let clock = Arc::new(FakeClock::default());
         clock.set(START);
         if seed & TIMED == 0 {
@@ -138,6 +137,13 @@ impl World {
             "disk_reserve": "1MiB",
             "backup": {"enabled": true},
         });
+        world
+    }
+
+    /// The lowest bits of the seed choose encryption, a restore window, single copies of backups, storage classes
+    /// and three nodes. [`PAST`] turns history on. With [`TIMED`], the other bits only seed the choice of a world.
+    pub(super) fn new(seed: u64) -> Self {
+        let mut world = Self::unstarted(seed);
         if seed & TIMED > 0 {
             sim::set_disks(timed::disks::space, timed::disks::access);
             timed::configure(&mut world, seed);

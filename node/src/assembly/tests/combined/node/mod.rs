@@ -236,6 +236,22 @@ impl Node {
         self.slots.get(index).and_then(Slot::member).is_some()
     }
 
+    /// The index of the member that leads.
+    pub(super) fn leader(&self) -> Option<usize> {
+        let leads = |slot: &Slot| {
+            slot.member()
+                .is_some_and(|member| member.running.metadata.leads())
+        };
+        self.slots.iter().position(leads)
+    }
+
+    /// Waits until every member has applied all that is committed.
+    pub(super) fn catch_up(&self) {
+        for member in self.members() {
+            member.catch_up();
+        }
+    }
+
     /// Those that are up.
     fn members(&self) -> impl Iterator<Item = &Member> {
         self.slots.iter().filter_map(Slot::member)

@@ -1,6 +1,7 @@
 //! Answers the calls that the product makes to libc and to `raft_time::host`.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::net::SocketAddr;
 use std::os::fd::{BorrowedFd, RawFd};
@@ -8,7 +9,7 @@ use std::pin::Pin;
 use std::time::{Duration, SystemTime};
 
 use cluster_tests_interpose::Kernel;
-use raft_time::host::{Access, DiskSpace, Simulator, Work};
+use raft_time::host::{Access, Cost, DiskSpace, Simulator, Work};
 use tokio::runtime::Handle;
 
 use super::scheduler::Scheduler;
@@ -28,6 +29,12 @@ type Admit = fn(BorrowedFd<'_>, Access) -> Result<(), i32>;
 
 thread_local! {
     static DISKS: Cell<Option<(Measure, Admit)>> = const { Cell::new(None) };
+    static COSTS: RefCell<BTreeMap<Cost, u64>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// How often the hosts of this simulation have done such work.
+pub(crate) fn total(cost: Cost) -> u64 {
+    COSTS.with_borrow(|costs| costs.get(&cost).copied().unwrap_or(0))
 }
 
 /// Replaces the default disk, which never fills up or fails.
@@ -104,5 +111,9 @@ impl Simulator for Scheduler {
             let _ = File::from(file.try_clone_to_owned().unwrap()).set_modified(SystemTime::now());
         }
         DISKS.get().map_or(Ok(()), |(_, admit)| admit(file, access))
+    }
+
+    fn count(&self, cost: Cost) {
+        COSTS.with_borrow_mut(|costs| *costs.entry(cost).or_default() += 1);
     }
 }

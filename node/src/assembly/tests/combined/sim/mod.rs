@@ -24,7 +24,7 @@ use tokio::task::JoinHandle;
 
 pub(crate) use host::Host;
 pub(crate) use logs::{capture_logs, last_log_lines, print};
-pub(crate) use machine::set_disks;
+pub(crate) use machine::{set_disks, total};
 pub(crate) use network::{Wire, own_address, set_wire};
 pub(crate) use noise::{Latency, chance, jitter, link_delay, set_latency};
 use scheduler::Scheduler;
