@@ -19,6 +19,17 @@ const PAGE: usize = 128;
 /// Small, so that retries leave most lanes to new versions.
 const RETRY_PAGE: usize = 8;
 
+/// What sending a version takes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Work {
+    Upload {
+        is_large: bool,
+    },
+    Marker,
+    /// At most its attributes.
+    Update,
+}
+
 #[derive(Clone)]
 pub(super) struct Task {
     pub(super) key: ObjectKey,
@@ -28,13 +39,19 @@ pub(super) struct Task {
     pub(super) tries: u32,
     /// The end of its backoff.
     due: Option<Instant>,
-    pub(super) is_large: bool,
+    work: Work,
     /// Whether it is an automatic retry, which leaves the last quarter of a budget.
     pub(super) is_retry: bool,
     /// Whether an earlier try may have stored it.
     pub(super) is_in_doubt: bool,
     /// The remote id of its predecessor, if that has just been added to the destination.
     pub(super) follows: Option<String>,
+}
+
+impl Task {
+    pub(super) fn is_large(&self) -> bool {
+        matches!(self.work, Work::Upload { is_large: true })
+    }
 }
 
 #[derive(Default)]
@@ -73,9 +90,9 @@ impl Queue {
             let rows = read(view, bucket, self.cursor).await?;
             // Starts over if the rows are behind the cursor, where a change to an old version puts them.
             self.cursor = rows.last().map(|(version, ..)| *version);
-            for (version, row, is_large) in rows {
+            for (version, row, work) in rows {
                 if row.failure.is_none() {
-                    self.add(version, row, is_large);
+                    self.add(version, row, work);
                 }
             }
         }
@@ -94,8 +111,8 @@ impl Queue {
         let is_single = self.retries.breadth == Breadth::One;
         if is_single && let Some(version) = self.retries.latest.take() {
             if let Some(row) = replication::pending_version(view, bucket, version)?.filter(is_retryable) {
-                let is_large = is_large_upload(view, bucket, &row.key, version)?;
-                self.add(version, row, is_large);
+                let work = work_for(view, bucket, &row.key, version)?;
+                self.add(version, row, work);
             }
             return Ok(());
         }
@@ -104,10 +121,10 @@ impl Queue {
             self.retries.end_pass(raft_time::monotonic());
         }
         let limit = if is_single { 1 } else { RETRY_PAGE };
-        for (version, row, is_large) in rows {
+        for (version, row, work) in rows {
             self.retries.cursor = Some(version);
             if is_retryable(&row) {
-                self.add(version, row, is_large);
+                self.add(version, row, work);
             }
             if self.failed == limit {
                 break;
@@ -124,7 +141,7 @@ impl Queue {
         }
     }
 
-    fn add(&mut self, version: VersionId, row: PendingRecord, is_large: bool) {
+    fn add(&mut self, version: VersionId, row: PendingRecord, work: Work) {
         let PendingRecord { key, failure, .. } = row;
         let tasks = self.keys.entry(key.clone()).or_default();
         if tasks.contains_key(&version) {
@@ -149,7 +166,7 @@ impl Queue {
                 failure,
                 tries: 0,
                 due: None,
-                is_large,
+                work,
                 is_retry,
                 is_in_doubt,
                 follows: None,
@@ -158,15 +175,27 @@ impl Queue {
     }
 
     /// The task's key offers no other until it is passed to `repeat` or `finish`.
-    pub(super) fn take(&mut self, allows_large: bool) -> Option<Task> {
+    ///
+    /// With `holds_markers`, a delete marker waits for earlier uploads, which may hold the hidden data in a new form.
+    /// Tasks wait only for earlier ones, so the oldest can always start.
+    pub(super) fn take(&mut self, allows_large: bool, holds_markers: bool) -> Option<Task> {
+        let first_upload = if holds_markers { self.first_upload() } else { None };
         let now = raft_time::monotonic();
         let (index, task) = self.ready.iter().enumerate().find_map(|(index, key)| {
             let task = self.keys.get(key)?.values().next()?;
-            let may_start = task.due.is_none_or(|due| due <= now) && (allows_large || !task.is_large);
-            may_start.then(|| (index, task.clone()))
+            let may_start = task.due.is_none_or(|due| due <= now) && (allows_large || !task.is_large());
+            let is_held = task.work == Work::Marker && first_upload.is_some_and(|first| first < task.version);
+            (may_start && !is_held).then(|| (index, task.clone()))
         })?;
         self.ready.remove(index);
         Some(task)
+    }
+
+    /// Passes over failed uploads, which hold up only their own key.
+    fn first_upload(&self) -> Option<VersionId> {
+        let tasks = self.keys.values().flat_map(BTreeMap::values);
+        let uploads = tasks.filter(|task| task.failure.is_none() && matches!(task.work, Work::Upload { .. }));
+        uploads.map(|task| task.version).min()
     }
 
     pub(super) fn has_successor(&self, task: &Task) -> bool {
@@ -215,28 +244,66 @@ fn is_retryable(row: &PendingRecord) -> bool {
     row.failure.as_deref().is_some_and(is_retried)
 }
 
-fn is_large_upload(view: &View, bucket: BucketId, key: &ObjectKey, id: VersionId) -> Result<bool, Fault> {
-    let Some(VersionEntry::Object(object)) = replication::entry(view, bucket, key, id)? else {
-        return Ok(false);
+fn work_for(view: &View, bucket: BucketId, key: &ObjectKey, id: VersionId) -> Result<Work, Fault> {
+    let Some(entry) = replication::entry(view, bucket, key, id)? else {
+        return Ok(Work::Update);
+    };
+    let VersionEntry::Object(object) = entry else {
+        return Ok(Work::Marker);
     };
     let tracked = replication::tracked(view, bucket, id, object.modified)?;
-    Ok(object.size > Part::LARGEST_BUFFERED && tracked.remote.is_none())
+    if tracked.remote.is_some() {
+        return Ok(Work::Update);
+    }
+    let is_large = object.size > Part::LARGEST_BUFFERED;
+    Ok(Work::Upload { is_large })
 }
 
-/// A page of rows, each with whether it needs a large upload.
+/// A page of rows, each with what sending it takes.
 async fn read(
     view: &View,
     bucket: BucketId,
     after: Option<VersionId>,
-) -> Result<Vec<(VersionId, PendingRecord, bool)>, Error> {
+) -> Result<Vec<(VersionId, PendingRecord, Work)>, Error> {
     let view = view.clone();
     let read = move || -> Result<_, Fault> {
         let mut rows = Vec::new();
         for (version, row) in replication::pending(&view, bucket, after, PAGE)? {
-            let is_large = is_large_upload(&view, bucket, &row.key, version)?;
-            rows.push((version, row, is_large));
+            let work = work_for(&view, bucket, &row.key, version)?;
+            rows.push((version, row, work));
         }
         Ok(rows)
     };
     Ok(raft_time::spawn_blocking(read).await??)
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_types::MillisUtc;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_marker_waits_only_for_earlier_uploads_that_have_not_failed() {
+        let upload = Work::Upload { is_large: false };
+        let mut queue = Queue::default();
+        for (position, key, work) in [
+            (1, "failed", upload),
+            (2, "new", upload),
+            (3, "old", Work::Marker),
+            (4, "later", upload),
+        ] {
+            let row = PendingRecord {
+                key: ObjectKey::new(key.to_owned()).unwrap(),
+                since: MillisUtc(0),
+                failure: (key == "failed").then(|| "refused".to_owned()),
+            };
+            queue.add(VersionId::from_bytes([position; 16]), row, work);
+        }
+        let mut started = Vec::from_iter(std::iter::from_fn(|| queue.take(true, true)));
+        let keys = Vec::from_iter(started.iter().map(|task| task.key.as_str()));
+        assert_eq!(keys, ["failed", "new", "later"]);
+        queue.finish(started.remove(1), &Progress::Sent("id".to_owned()), None);
+        assert_eq!(queue.take(true, true).unwrap().key.as_str(), "old");
+    }
 }

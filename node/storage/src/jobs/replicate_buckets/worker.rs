@@ -190,10 +190,14 @@ impl Worker {
         let site = replication::site(&view, self.bucket)?.unwrap_or_default();
         let was_checked = raft_time::monotonic() < self.check_at;
         let has_loaded = self.queue.load(&view, self.bucket, &site).await?;
+        // A full standby still takes deletes.
+        let holds_markers = site.is_covered()
+            && site.pending > 0
+            && pair::removal_order(&view, self.bucket)?.refused.is_none();
         while was_checked
             && self.running.len() < LANES
             && (self.delay.is_zero() || self.running.is_empty() || raft_time::monotonic() >= self.widen_at)
-            && let Some(task) = self.queue.take(self.running_large < LARGE_LANES)
+            && let Some(task) = self.queue.take(self.running_large < LARGE_LANES, holds_markers)
         {
             self.start(&link, task);
         }
@@ -282,7 +286,7 @@ impl Worker {
         let target = targets.entry(link.destination.target.clone());
         let target = target.or_insert_with(|| Arc::new(Slots::new(4 * LANES, 4 * LARGE_LANES)));
         let slots = Arc::clone(target);
-        self.running_large += usize::from(task.is_large);
+        self.running_large += usize::from(task.is_large());
         let link = Arc::clone(link);
         let backends = Arc::clone(&self.shared.backends);
         self.running.spawn(housekeeping(async move {
@@ -293,7 +297,7 @@ impl Worker {
 
     fn collect(&mut self, finished: Result<Finished, JoinError>) {
         if let Ok((task, _)) = &finished {
-            self.running_large -= usize::from(task.is_large);
+            self.running_large -= usize::from(task.is_large());
         }
         match finished {
             Ok((task, Ok(done))) => {
