@@ -72,10 +72,11 @@ impl Catalog {
         hex::encode(self.secret.mac(Purpose::Fingerprints, &key.encode()))
     }
 
-    /// Whether the entry has the rights of its baseline. Deleted keys do not count: they travel as revoked ids.
+    /// Whether the entry has the rights and the keys of its baseline.
     pub(super) fn matches_baseline(&self, item: &Item) -> bool {
         let is_unchanged = |key: &AccessKeyRecord| item.baseline.keys.contains(&self.key_digest(key));
         item.baseline.digest == self.rights_digest(item.entry.as_ref())
+            && keys(item.entry.as_ref()).len() == item.baseline.keys.len()
             && keys(item.entry.as_ref()).iter().all(is_unchanged)
     }
 

@@ -276,6 +276,14 @@ pub(super) async fn check_offer(
             gainers.push(item.name.clone());
         }
     }
+    for name in offered.keys() {
+        let own = catalog.item(name.clone()).map_err(fault)?;
+        if own.is_some_and(|own| own.entry.is_none() && own.baseline.digest.is_some()) {
+            gainers.push(format!(
+                "possibly through {name}, whose deletion since `unpair` is undone"
+            ));
+        }
+    }
     refuse_any(&clashes).map(|()| gainers)
 }
 

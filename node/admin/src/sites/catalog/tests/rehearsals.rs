@@ -28,6 +28,7 @@ async fn a_rehearsal_changes_nothing_in_production() {
 
     let warnings = Box::pin(pair_again(&a, &b)).await.concat();
     assert!(warnings.contains("user/app") && warnings.contains("bucket/photos"));
+    assert!(warnings.contains("user/tested, whose deletion"), "{warnings}");
     assert!(a.sync().await.is_empty() && b.sync().await.is_empty());
     for node in [&a, &b] {
         assert!(node.accepts("app-key") && node.accepts("new-key") && node.accepts("tested"));
@@ -50,5 +51,17 @@ async fn earlier_revocations_and_deleted_buckets_outlast_a_rehearsal() {
     assert_eq!(a.sync().await, ["user/app"]);
     assert!(!b.accepts("app-key"));
     assert_eq!(b.entry("bucket/photos").await, None);
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
+async fn a_key_deleted_before_unpair_does_not_return() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    b.edit("app", |user| user.keys.clear()).await;
+    b.unpair().await;
+    let offered = offer(&a.service, &a.key("link")).await.unwrap();
+    b.join(&a, PairState::Standby).await;
+    let refusal = check_offer(&b.service, &b.key("link"), offered, true).await;
+    assert!(refusal.unwrap_err().to_string().contains("user/app"));
     shut_down([a, b]).await;
 }
