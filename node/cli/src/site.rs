@@ -179,8 +179,12 @@ impl SiteCommand {
                     eprintln!(
                         "holdfast: warning: where this site has changed the rights of a user or bucket, both sites keep only the rights that both give; grant the others again at the primary"
                     );
-                    let mut preview = options.clone();
-                    preview.preview_catalog.clone_from(&catalog);
+                }
+                let mut preview = options.clone();
+                preview.preview_catalog.clone_from(&catalog);
+                // This lists every version at both sites, which is worth it only before a question.
+                preview.preview_discard = !yes && versions.as_deref() == Some("discard");
+                if catalog.is_some() || preview.preview_discard {
                     for loss in client.resolve_site(preview).await?.into_inner().warnings {
                         eprintln!("  {}", printable(&loss));
                     }

@@ -13225,6 +13225,9 @@ pub struct SiteOptions {
     /// `catalog` would take from each site.
     #[prost(string, optional, tag = "6")]
     pub preview_catalog: ::core::option::Option<::prost::alloc::string::String>,
+    /// For ResolveSite, likewise: lists the buckets from which "discard" would take versions.
+    #[prost(bool, tag = "7")]
+    pub preview_discard: bool,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

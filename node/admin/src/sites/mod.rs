@@ -73,12 +73,21 @@ impl Sites for Administrator {
         let keeps_primary = is_first(request.get_ref().catalog.as_deref(), ["primary", "standby"])?;
         let keeps_versions = is_first(request.get_ref().versions.as_deref(), ["keep", "discard"])?;
         let (pair, channel) = control::connect(service).await?;
-        if let Some(keeps) = is_first(
+        let previewed = is_first(
             request.get_ref().preview_catalog.as_deref(),
             ["primary", "standby"],
-        )? {
+        )?;
+        let previews_discard = request.get_ref().preview_discard;
+        if previewed.is_some() || previews_discard {
             let mut status = status::stored(service).await?;
-            status.warnings = catalog::preview(service, &pair, &channel, keeps).boxed().await?;
+            status.warnings = match previewed {
+                Some(keeps) => catalog::preview(service, &pair, &channel, keeps).boxed().await?,
+                None => Vec::new(),
+            };
+            if previews_discard {
+                let losses = removals::preview_discard(service, &pair).boxed().await?;
+                status.warnings.extend(losses);
+            }
             return Ok(Response::new(status));
         }
         audit!(WARN, "admin.site", %admin, keeps_primary, keeps_versions, "admin is resolving differences");

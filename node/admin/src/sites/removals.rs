@@ -6,6 +6,7 @@ use api_admin::port::Error;
 use api_s3::documents::replication::ReplicationRules;
 use bytes::Bytes;
 use futures_util::FutureExt;
+use node_common::human::counted;
 use node_storage::replication::{Link, wake_command};
 use raft::View;
 use raft_machine::{Fault, history, pair, queries, replication};
@@ -249,6 +250,36 @@ pub(super) fn require_standby(pair: &PairRecord) -> Result<(), Error> {
         return Err(Error::Refused(why.to_owned()));
     }
     Ok(())
+}
+
+/// What a discard would take from each bucket. Changes nothing.
+pub(super) async fn preview_discard(service: &AdminService, pair: &PairRecord) -> Result<Vec<String>, Error> {
+    require_standby(pair)?;
+    let mut lines = Vec::from_iter(
+        catalog::until_rejoined(service)
+            .boxed()
+            .await
+            .err()
+            .map(|error| error.to_string()),
+    );
+    for id in service.query(covered).await? {
+        let extras = async {
+            let link = Link::open(&service.gateway, id).boxed().await?;
+            link.count_extras().boxed().await
+        };
+        let loss = match extras.await {
+            Ok(None) => continue,
+            Ok(Some((count, key))) => {
+                format!("{}, starting at {:?}", counted(count, "version"), key.as_str())
+            }
+            Err(why) => {
+                format!("an unknown number of versions, or all if the primary has deleted it ({why})")
+            }
+        };
+        let record = queries::bucket(&service.metadata.local(), id).map_err(fault)?;
+        lines.extend(record.map(|record| format!("bucket {}: this site loses {loss}", record.name)));
+    }
+    Ok(lines)
 }
 
 /// Makes the versions that only this standby has its unsent writes, or moves them into history.

@@ -82,6 +82,23 @@ impl Link {
         }
         discard.finish()
     }
+
+    /// How many versions a discard would take, and the key of the first. `None` if there are none.
+    pub async fn count_extras(&self) -> Result<Option<(u64, ObjectKey)>, Error> {
+        let mut walk = Walk::new(self, None);
+        walk.examines = true;
+        let mut count = 0;
+        let mut first = None;
+        while let Some(key) = walk.next_key().await? {
+            for (local, replica) in key.here.iter().zip(self.replicas(&key)) {
+                if replica.is_none_or(|remote| has_own_tags(local, remote)) {
+                    count += 1;
+                    first.get_or_insert_with(|| key.key.clone());
+                }
+            }
+        }
+        Ok(first.map(|key| (count, key)))
+    }
 }
 
 /// Whether this standby has changed the tags or ACL of a version that the primary can send again. Attributes only move

@@ -160,7 +160,9 @@ async fn a_standby_keeps_or_discards_its_extras() {
     let source = Box::pin(covered(PairState::Standby)).await;
     let link = Link::open(&source.world.gateway, source.bucket).await.unwrap();
     for keeps in [true, false] {
+        assert!(Box::pin(link.count_extras()).await.unwrap().is_some());
         Box::pin(link.resolve_extras(keeps)).await.unwrap();
+        assert_eq!(Box::pin(link.count_extras()).await.unwrap().is_some(), keeps);
         assert_eq!(source.backlog(), (u64::from(keeps), 0));
         let history = raft_machine::history::record(&source.world.metadata.local(), source.bucket);
         assert_eq!(history.unwrap().versions, u64::from(!keeps));
