@@ -70,6 +70,11 @@ fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
     } else {
         &[]
     };
+    let noisy_sites = if timed::is_noisy(seed) && timed::has_second_site(seed) {
+        timed::NOISY_SITE_ACTIONS
+    } else {
+        &[]
+    };
     let (basic, seed) = if seed & TIMED > 0 {
         (timed::ACTIONS, 0)
     } else {
@@ -95,6 +100,7 @@ fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
         .chain(rollbacks)
         .chain(sites)
         .chain(noisy)
+        .chain(noisy_sites)
 }
 
 impl History {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::cluster::THREE_NODES;
 use super::history::History;
 use super::sim;
-use super::timed::{TIMED, seed_for_all_tasks, seed_for_init_layout, seed_for_pair};
+use super::timed::{TIMED, seed_for_all_tasks, seed_for_init_layout, seed_for_pair, seed_for_rehearsals};
 use super::world::{OWNER, SECRET, World};
 
 fn check_replay(history: History) {
@@ -95,6 +95,16 @@ fn slow_two_sites_keep_the_promises() {
     for step in steps.split(' ') {
         assert!(report.reached.contains(&format!("action {step}")), "{step}");
     }
+}
+
+#[test]
+fn slow_a_standby_never_harms_production() {
+    let steps = "prune_while_lagging prune_while_full rehearse promote_unseen switch_and_regain_window";
+    let report = History::parse(seed_for_rehearsals(), steps).simulate();
+    for step in steps.split(' ') {
+        assert!(report.reached.contains(&format!("action {step}")), "{step}");
+    }
+    assert!(report.reached.contains("completeness checked"));
 }
 
 #[test]

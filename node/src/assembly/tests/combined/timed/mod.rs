@@ -20,8 +20,11 @@ mod provider;
 mod races;
 mod requests;
 mod site_clients;
+mod site_lag;
 mod site_oracle;
+mod site_rehearsals;
 mod site_requests;
+mod site_windows;
 mod sites;
 mod tasks;
 mod time;
@@ -103,6 +106,15 @@ pub(super) const NOISY_ACTIONS: &[Action] = actions! {
     3 corruption::corrupt_replica,
 };
 
+/// Further actions of the noisy worlds with a second site.
+pub(super) const NOISY_SITE_ACTIONS: &[Action] = actions! {
+    3 site_rehearsals::rehearse,
+    2 site_rehearsals::promote_unseen,
+    3 site_lag::prune_while_lagging,
+    2 site_lag::prune_while_full,
+    1 site_windows::switch_and_regain_window,
+};
+
 /// The checks and rare states that a long run should reach.
 pub(super) const REACHABLE: &[&str] = &[
     "unknown outcome",
@@ -120,6 +132,7 @@ pub(super) const REACHABLE: &[&str] = &[
     "refused key named",
     "remedy run",
     "standby's history read",
+    "completeness checked",
     "writes resumed",
     "expiry during a fail-over",
     "quiet",
@@ -172,6 +185,15 @@ pub(super) fn seed_for_pair(has_site_pair: bool) -> u64 {
         shape.nodes == 1 && shape.has_second_site && shape.has_site_pair == has_site_pair
     };
     (TIMED..2 * TIMED).find(fits).unwrap()
+}
+
+/// The first noisy seed of a single node with a site pair.
+pub(super) fn seed_for_rehearsals() -> u64 {
+    let fits = |seed: &u64| {
+        let shape = shape_of(*seed);
+        shape.nodes == 1 && shape.has_site_pair && !shape.has_budget
+    };
+    (TIMED + NOISY..2 * TIMED + NOISY).find(fits).unwrap()
 }
 
 /// The first seed whose world allows restores and every kind of key.

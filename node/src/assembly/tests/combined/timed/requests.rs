@@ -12,6 +12,7 @@ use super::super::node::Response;
 use super::super::sim;
 use super::super::world::{OWNER, SECRET, World};
 use super::faults::{serving_nodes, supervise};
+use super::site_requests::Site;
 use super::time::{after, timestamp};
 use super::{SECOND, excuses};
 
@@ -298,6 +299,11 @@ pub(super) fn fail(world: &mut World, promise: u8, check: &str, detail: &str) ->
     for words in ["status", "jobs", "backends garbage", "buckets history show"] {
         let output = admin(world, words).map_or_else(|error| error, |value| value.to_string());
         lines.push(format!("{words}: {output}"));
+    }
+    if world.timed.shape.has_site_pair {
+        for site in [Site::First, Site::Second] {
+            lines.push(format!("site status at {site:?}: {}", site.status(world)));
+        }
     }
     panic!("{}", lines.join("\n"));
 }

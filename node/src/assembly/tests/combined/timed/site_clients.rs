@@ -174,30 +174,40 @@ pub(super) fn remove_replicated(world: &mut World) -> Option<()> {
     Some(())
 }
 
-/// Destroys or overwrites an object that the standby has.
-pub(super) fn remove_into_history(world: &mut World, primary: Site) {
+/// Destroys or overwrites an object that the standby has, and returns its bucket.
+pub(super) fn remove_into_history(world: &mut World, primary: Site) -> String {
     let standby = primary.other();
     let bucket = any_bucket(world);
     let key = world.new_name("removed");
     let target = format!("/{bucket}/{key}");
     let body = put(world, primary, &target);
     await_object(world, standby, &target);
-    let id = standby.with(world, |world| world.bucket_id(&bucket));
+    expect_in_history(world, standby, &bucket, &key, &body);
+    if world.rng.u8(..3) == 0 {
+        put(world, primary, &target);
+    } else {
+        destroy_key(world, primary, &bucket, &key);
+    }
+    await_object(world, standby, &target);
+    check_history(world);
+    bucket
+}
+
+/// The standby has this object now, and must keep it for its window, whatever the primary does.
+pub(super) fn expect_in_history(world: &mut World, standby: Site, bucket: &str, key: &str, body: &[u8]) {
+    let id = standby.with(world, |world| world.bucket_id(bucket));
     let alias = time_alias(id, &bucket.parse().unwrap(), MillisUtc(mark()));
     world.timed.sites.removed.push(Removed {
         site: standby,
         target: format!("/{alias}/{key}"),
-        digest: digest(&body),
+        digest: digest(body),
         until: after(DAY * HISTORY_DAYS - DAY / 24),
     });
-    if world.rng.u8(..3) == 0 {
-        put(world, primary, &target);
-    } else {
-        for version in primary.list(world, &bucket, &key, "Version") {
-            destroy(world, primary, &version);
-        }
-        world.timed.oracle.set(&target, None);
+}
+
+pub(super) fn destroy_key(world: &mut World, site: Site, bucket: &str, key: &str) {
+    for version in site.list(world, bucket, key, "Version") {
+        destroy(world, site, &version);
     }
-    await_object(world, standby, &target);
-    check_history(world);
+    world.timed.oracle.set(&format!("/{bucket}/{key}"), None);
 }

@@ -1,6 +1,7 @@
 //! What a site must serve after a switch, beyond the current objects in the [oracle](super::oracle).
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use super::super::model::digest;
 use super::super::node::Response;
@@ -27,6 +28,8 @@ pub(super) struct SiteOracle {
     /// The users whose keys must work.
     pub(super) users: Vec<User>,
     pub(super) removed: Vec<Removed>,
+    /// The folder of the second site's backend, once it is a simulated disk.
+    pub(super) standby_disk: Option<PathBuf>,
 }
 
 /// An object in the protected history of the site that received its removal.

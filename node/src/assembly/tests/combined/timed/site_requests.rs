@@ -105,6 +105,29 @@ impl Site {
         Ok(serde_json::from_str(&output).unwrap_or_default())
     }
 
+    /// The report of `site status` whatever its exit code, or else the error as a string. Not in the journal.
+    pub(super) fn status(self, world: &mut World) -> serde_json::Value {
+        let folder = match self {
+            Self::First => {
+                let Some(node) = requests::any_node(world) else {
+                    return "no node serves".into();
+                };
+                world.own_path("data", node)
+            }
+            Self::Second => world.path("standby-data"),
+        };
+        let line = format!(
+            "holdfast admin --json --data-dir {} site status",
+            folder.display()
+        );
+        let (Ok((_, text)) | Err(text)) = crate::cli::captured::run_with_code(&line);
+        // The error follows the report.
+        let report = serde_json::Deserializer::from_str(&text)
+            .into_iter::<serde_json::Value>()
+            .next();
+        report.and_then(Result::ok).unwrap_or_else(|| text.into())
+    }
+
     /// Repeats a command until it exits with 0.
     #[track_caller]
     pub(super) fn require(self, world: &mut World, words: &str) -> serde_json::Value {

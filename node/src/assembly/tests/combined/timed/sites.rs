@@ -44,10 +44,17 @@ fn pair_bucket(world: &mut World) -> String {
 fn pair_sites(world: &mut World) -> String {
     let versioned = create_bucket(world, First, true);
     create_user(world, First).unwrap();
+    invite_and_pair(world, "invite");
+    create_bucket(world, First, false);
+    create_user(world, First).unwrap();
+    versioned
+}
+
+pub(super) fn invite_and_pair(world: &mut World, invite: &str) {
     let endpoints = world.standby.as_ref().unwrap().endpoints;
     let [first, second] =
         endpoints.map(|address| format!("--endpoint http://{address} --history {HISTORY_DAYS}d"));
-    let invitation = Second.require(world, &format!("site invite {second}"));
+    let invitation = Second.require(world, &format!("site {invite} {second}"));
     let file = world.path("site-token");
     std::fs::write(&file, invitation["token"].as_str().unwrap()).unwrap();
     let excluded = EXCLUDED.map(|bucket| format!("--exclude {bucket}")).join(" ");
@@ -58,9 +65,6 @@ fn pair_sites(world: &mut World) -> String {
             file.display()
         ),
     );
-    create_bucket(world, First, false);
-    create_user(world, First).unwrap();
-    versioned
 }
 
 /// The words of `demote` or `promote` for this kind of pair.
@@ -103,7 +107,7 @@ pub(super) fn switch_sites(world: &mut World) -> Option<()> {
     Some(())
 }
 
-fn switch_to(world: &mut World, site: Site) {
+pub(super) fn switch_to(world: &mut World, site: Site) {
     during_writes(world, site.other(), |world| {
         change_role(world, site.other(), "demote");
         change_role(world, site, "promote");
