@@ -146,6 +146,12 @@ fn document(kind: DocumentKind, own: &str, other: &str) -> String {
                     ""
                 }
         }
+        // Without the mark, the bucket's owner could lift the other site's block.
+        DocumentKind::PublicAccessBlock
+            if PublicAccessBlock::is_by_admin(other) && !PublicAccessBlock::is_by_admin(own) =>
+        {
+            parse(own).block.document() + PublicAccessBlock::BY_ADMIN
+        }
         DocumentKind::Ownership if !parse(other).uses_acls() => other.to_owned(),
         DocumentKind::Encryption if own.is_empty() => other.to_owned(),
         DocumentKind::PublicAccessBlock | DocumentKind::Ownership | DocumentKind::Encryption => {
@@ -164,4 +170,18 @@ fn policy(own: &str, other: &str) -> String {
         return own.to_owned();
     }
     merged
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_admins_block_outranks_the_owners() {
+        let by_owner = PublicAccessBlock::ALL.document();
+        let by_admin = PublicAccessBlock::ALL.document() + PublicAccessBlock::BY_ADMIN;
+        let kind = DocumentKind::PublicAccessBlock;
+        assert_eq!(document(kind, &by_owner, &by_admin), by_admin);
+        assert_eq!(document(kind, &by_admin, &by_owner), by_admin);
+    }
 }
