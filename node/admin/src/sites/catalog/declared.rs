@@ -8,7 +8,7 @@ use raft_machine::queries;
 use raft_types::PrincipalName;
 use raft_types::current::Command;
 use raft_types::pair::catalog::{Entry, UserEntry};
-use raft_types::records::AccessKeyRecord;
+use raft_types::records::{AccessKeyRecord, UserRecord};
 use serde_json::{Value as Json, json};
 
 use super::super::channel::internal;
@@ -36,12 +36,29 @@ impl Site<'_> {
         }
         ensure(catalog.has_level_9, DECLARED)?;
         Ok(match new.and_then(|new| with_user(catalog, name, new)) {
-            Some(settings) => vec![self.replace_settings(catalog, &settings)?],
+            Some(settings) => {
+                if let (Some(old), Some(new)) = (declared, new) {
+                    self.check_pass_through(old, &new.user)?;
+                }
+                vec![self.replace_settings(catalog, &settings)?]
+            }
             None => {
                 let settings = without_user(&catalog.settings, name)?;
                 vec![self.replace_settings(catalog, &settings)?, managed]
             }
         })
+    }
+
+    /// Pass-through buckets use this site's provider account, so the other site must not choose who reaches them.
+    fn check_pass_through(self, old: &UserRecord, new: &UserRecord) -> Result<(), Error> {
+        let passed = self.service.config.lock().node.pass_through.clone();
+        for bucket in passed.and_then(|passed| passed.buckets).unwrap_or_default() {
+            let before = pass_through_keys(old, &bucket);
+            let after = pass_through_keys(new, &bucket);
+            let rule = format!("its change gives access to the pass-through bucket {bucket}, and {DECLARED}");
+            ensure(after.iter().all(|key| before.contains(key)), rule)?;
+        }
+        Ok(())
     }
 
     fn replace_settings(self, catalog: &Catalog, new: &ClusterSettings) -> Result<Command, Error> {
@@ -51,6 +68,17 @@ impl Site<'_> {
         let seen = seen.ok_or_else(|| internal("the cluster has no settings"))?;
         agreement.replace_command(&seen, new).map_err(invalid)
     }
+}
+
+/// The keys of a declared user that reach a pass-through bucket. A key with limits reaches none.
+fn pass_through_keys(user: &UserRecord, bucket: &str) -> Vec<AccessKeyRecord> {
+    let is_allowed = user
+        .buckets
+        .iter()
+        .any(|name| name == "*" || name.eq_ignore_ascii_case(bucket));
+    let mut reaching = user.keys.clone();
+    reaching.retain(|key| is_allowed && key.actions.is_empty() && key.scopes.is_empty());
+    reaching
 }
 
 /// Whether this site's settings have replaced a key that `other` still has. That revokes no id, so no merge is safe.

@@ -30,6 +30,36 @@ async fn a_declared_user_follows_after_a_fail_over() {
     shut_down([a, b]).await;
 }
 
+fn pass_media_through(node: &Node) {
+    let text = format!(
+        "{ANN}backends: [{{name: memory-1, type: memory}}]\n\
+         master_credentials: {{endpoint: 'http://127.0.0.1:1', region: local, access_key: id, secret_key: secret}}\n\
+         pass_through: {{buckets: [media]}}\n"
+    );
+    let loaded = Loader::new().text("test", text.as_str()).load().unwrap();
+    node.service.config.lock().node.pass_through = loaded.config.node.pass_through;
+}
+
+#[tokio::test]
+async fn the_other_site_grants_no_pass_through_bucket() {
+    let (a, b) = Box::pin(sites(ANN, "")).await;
+    pass_media_through(&a);
+    b.join(&a, PairState::Primary).await;
+    a.join(&b, PairState::Standby).await;
+    b.edit("ann", |user| user.create_buckets = false).await;
+    assert!(b.sync().await.is_empty());
+    b.edit("ann", |user| user.buckets = vec!["photos".to_owned()])
+        .await;
+    assert!(b.sync().await.is_empty());
+    assert!(declares_ann(&a).await);
+
+    let narrowed = a.entry("user/ann").await;
+    b.edit("ann", |user| user.buckets = vec!["*".to_owned()]).await;
+    assert_eq!(b.sync().await, ["user/ann"]);
+    assert_eq!(a.entry("user/ann").await, narrowed);
+    shut_down([a, b]).await;
+}
+
 #[tokio::test]
 async fn a_declared_user_follows_into_deletion() {
     let (a, b) = Box::pin(sites(ANN, "")).await;
