@@ -5,6 +5,7 @@ use std::sync::Arc;
 use api_admin::port::Error;
 use api_s3::port::Caller;
 use bytes::Bytes;
+use node_backend::ErrorKind;
 use node_backend::plain::PlainStore;
 use node_crypto::{ClusterSecret, Purpose};
 use node_server::lifecycle::chain;
@@ -56,7 +57,7 @@ impl Channel {
         let response = store
             .call_peer(PeerRequest::Sealed(sealed.clone()).encode())
             .await;
-        let response = response.map_err(|error| failed(&chain(&error)))?;
+        let response = response.map_err(|error| failed(&explain(&error)))?;
         let Ok(PeerResponse::Sealed(response)) = PeerResponse::decode(response) else {
             return Err(failed("its response is not sealed"));
         };
@@ -66,6 +67,17 @@ impl Channel {
             SiteResponse::Refused(why) => Err(Error::Refused(why.replace(char::is_control, " "))),
         }
     }
+}
+
+/// The advice in a backend's error is for providers, so a refused link key needs its own.
+fn explain(error: &node_backend::Error) -> String {
+    let cause = chain(error);
+    if matches!(error.kind(), ErrorKind::Denied) {
+        return format!(
+            "it refuses the link; if it has left the pair or its invitation has ended, repeat `site invite` and `site pair` ({cause})"
+        );
+    }
+    cause
 }
 
 pub(super) fn open_request(
@@ -116,4 +128,20 @@ pub(super) fn decode<R: Record>(message: Bytes) -> Result<R, Error> {
 
 pub(super) fn internal(error: impl std::fmt::Display) -> Error {
     Error::Internal(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use node_backend::Operation;
+    use raft_types::BackendName;
+
+    use super::*;
+
+    #[test]
+    fn only_a_refusal_advises_pairing_again() {
+        let name = Arc::new(BackendName::new("other-site").unwrap());
+        let explained = |kind| explain(&node_backend::Error::new(kind, Operation::Get, &name));
+        assert!(explained(ErrorKind::Denied).contains("`site pair`"));
+        assert!(!explained(ErrorKind::Unavailable).contains("`site pair`"));
+    }
 }
