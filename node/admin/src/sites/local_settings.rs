@@ -1,4 +1,4 @@
-//! Warns of what applications would miss after a switch, because it is set at each site and only the primary has it.
+//! Warns of what applications would miss after a switch, because it is set at each site and the sites differ.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +18,15 @@ use tokio::time::timeout;
 use super::control;
 use crate::service::{AdminService, fault};
 
+/// Settings that refuse requests or delete objects, so they also matter if only the standby has them.
+const RESTRICTIONS: [&str; 5] = [
+    "block_public_access",
+    "lifecycle.rules",
+    "max_multipart_uploads",
+    "quota_bytes",
+    "server.region",
+];
+
 /// Keys, each with its value if it is set.
 type Values = Vec<(&'static str, Option<String>)>;
 
@@ -29,6 +38,7 @@ fn any_value(is_set: bool) -> Option<String> {
 fn of_site(settings: &ClusterSettings, node: &NodeConfig) -> Values {
     let node = node.settings();
     let mut values = vec![
+        ("block_public_access", any_value(settings.blocks_public_access)),
         ("server.region", settings.region.clone()),
         ("server.domain", any_value(settings.domain.is_some())),
         (
@@ -171,25 +181,40 @@ async fn compare(service: &AdminService) -> Result<Vec<String>, Error> {
         .await?;
     let ours = read(service)?;
     Ok(if pair.state.sends() || pair.state == PairState::HandedOver {
-        lacking(&ours, &theirs, "the other site")
+        differences(&ours, &theirs, "the other site")
     } else {
-        lacking(&theirs, &ours, "this site")
+        differences(&theirs, &ours, "this site")
     })
 }
 
-fn lacking(primary: &LocalSettings, standby: &LocalSettings, standby_name: &str) -> Vec<String> {
-    let present = BTreeSet::from_iter(&standby.settings);
+fn differences(primary: &LocalSettings, standby: &LocalSettings, standby_name: &str) -> Vec<String> {
+    let missing = format!("does not follow a switch; set it at {standby_name} too");
+    let added = format!("is set only at {standby_name}, and applies after a switch");
     let mut warnings = Vec::new();
-    for setting in primary.settings.iter().filter(|one| !present.contains(one)) {
-        let what = format!("{} {}", setting.key, setting.value);
-        let mut line = format!(
-            "{} does not follow a switch; set it at {standby_name} too",
-            what.trim_end()
-        );
-        if !setting.bucket.is_empty() {
-            line = format!("bucket {}: {line}", setting.bucket);
+    for setting in only_in(primary, standby) {
+        warnings.push(warning(setting, &missing));
+    }
+    for setting in only_in(standby, primary) {
+        if RESTRICTIONS.contains(&setting.key.as_str()) {
+            warnings.push(warning(setting, &added));
         }
-        warnings.push(line.replace(char::is_control, " "));
     }
     warnings
+}
+
+fn only_in<'a>(site: &'a LocalSettings, other: &'a LocalSettings) -> Vec<&'a LocalSetting> {
+    let present = BTreeSet::from_iter(&other.settings);
+    site.settings
+        .iter()
+        .filter(|one| !present.contains(one))
+        .collect()
+}
+
+fn warning(setting: &LocalSetting, consequence: &str) -> String {
+    let what = format!("{} {}", setting.key, setting.value);
+    let mut line = format!("{} {consequence}", what.trim_end());
+    if !setting.bucket.is_empty() {
+        line = format!("bucket {}: {line}", setting.bucket);
+    }
+    line.replace(char::is_control, " ")
 }

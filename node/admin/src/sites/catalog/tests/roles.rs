@@ -113,6 +113,19 @@ async fn settings_that_only_the_primary_has_are_warnings() {
 }
 
 #[tokio::test]
+async fn restrictions_that_only_the_standby_has_are_warnings() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    b.load("block_public_access: true\nhistory: {window: 1h}\nbuckets: [{name: photos, quota_bytes: 4096}]")
+        .await;
+    for (node, standby) in [(&a, "the other site"), (&b, "this site")] {
+        let expected = ["block_public_access", "bucket photos: quota_bytes 4096"]
+            .map(|what| format!("{what} is set only at {standby}, and applies after a switch"));
+        assert_eq!(local_settings::warnings(&node.service).await, expected);
+    }
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
 async fn the_common_report_finds_a_restored_standby() {
     let (a, b) = Box::pin(sites("", "")).await;
     let round = || {
