@@ -1,13 +1,13 @@
 //! When a site pair gives a bucket a protected window, and when the bucket's own returns.
 
 use raft_types::history::{HistoryRecord, SiteWindow};
-use raft_types::pair::PairState;
+use raft_types::pair::{PairKey, PairState};
 use raft_types::replication::SiteRecord;
 use raft_types::{BucketId, MillisUtc};
 
 use crate::fault::Fault;
-use crate::pair;
 use crate::port::ReadTables;
+use crate::rows;
 
 /// Whether a covered bucket needs the pair's window before it receives.
 pub fn needs_site_window(
@@ -27,8 +27,9 @@ pub fn site_window_end(tables: &impl ReadTables, record: &HistoryRecord) -> Resu
     let Some(SiteWindow::Imposed(imposed)) = record.site_window else {
         return Ok(None);
     };
+    let pair = rows::get(tables, &PairKey {})?;
     // A deleted bucket may itself be what the other site has removed.
-    if record.deleted.is_some() || pair::get(tables)?.is_some_and(|pair| pair.state != PairState::Primary) {
+    if record.deleted.is_some() || pair.is_some_and(|pair| pair.state != PairState::Primary) {
         return Ok(None);
     }
     let end = imposed
