@@ -17,17 +17,23 @@ use serde_json::json;
 use super::super::sim::{self, Host};
 use super::super::timed::{TIMED, disks};
 use super::super::world::World;
-use super::meter::{BACKEND_CALLS, CURSOR_STEPS, Counts, DISK_PROBES, DISK_SYNCS, LOOKUPS, Meter};
-use super::{BODY, Table, check, median};
+use super::meter::{BACKEND_CALLS, CURSOR_STEPS, DISK_PROBES, DISK_SYNCS, LOOKUPS, Meter};
+use super::{BODY, Table, at_both_sizes, check, median};
 
 /// Enough for the backups and markers of the last writes.
 const SETTLING_MINUTES: usize = 12;
-/// The hourly backup, its marker, the pruning and their probes each wait for a timer, and so for another minute.
-const MAX_BUSY_MINUTES: usize = 10;
 /// Jobs tick at multiples of 100 ms. Each minute runs from this long after a tick until twice as long after a later one,
 /// so all have the same ticks, and no jump falls into a disk request.
 const TICK_MARGIN: Duration = Duration::from_millis(40);
 const SECOND: Duration = Duration::from_secs(1);
+const IDLE_HOUR: &str = "idle hour";
+
+/// The files that were written to the object disk.
+#[derive(Debug)]
+struct Writes {
+    before: BTreeSet<PathBuf>,
+    while_idle: BTreeSet<PathBuf>,
+}
 
 thread_local! {
     static WRITTEN: RefCell<BTreeSet<PathBuf>> = const { RefCell::new(BTreeSet::new()) };
@@ -69,48 +75,44 @@ fn pass_minute() {
     sim::sleep(running);
 }
 
-fn check_writes(minutes: &[Counts]) {
-    let written = WRITTEN.take();
-    let count_in = |folder: &str| {
-        written
-            .iter()
-            .filter(|path| path.to_string_lossy().contains(folder))
-            .count()
-    };
-    let backups = count_in("/.holdfast/backups/");
-    assert!(backups > 0, "the hourly backup is missing: {written:#?}");
-    let markers = count_in("/.holdfast/marker/");
-    assert_eq!(
-        backups + markers,
-        written.len(),
-        "only backups and their markers may be written: {written:#?}"
-    );
-
-    let mut busy: Vec<_> = minutes.iter().enumerate().collect();
-    busy.retain(|(_, counts)| counts[BACKEND_CALLS] + counts[DISK_SYNCS] + counts[DISK_PROBES] > 0);
-    assert!(busy.len() <= MAX_BUSY_MINUTES, "the disk does not rest: {busy:?}");
-}
-
-fn measure(meter: &Meter, objects: usize) -> Table {
+fn measure(meter: &Meter, objects: usize) -> (Table, Writes) {
     let _world = start(objects);
     for _ in 0..SETTLING_MINUTES {
         pass_minute();
     }
-    WRITTEN.with_borrow_mut(BTreeSet::clear);
+    let before = WRITTEN.take();
     let mut minutes = Vec::new();
     let mut hour = meter.during(|| minutes.extend((0..60).map(|_| meter.during(pass_minute))));
-    check_writes(&minutes);
-    assert!(hour[DISK_PROBES] > 0, "the hourly probe is missing");
+    let while_idle = WRITTEN.take();
+    eprintln!("written while idle with {objects} objects: {while_idle:#?}");
     // At these sizes, the sample that `replicate` checks every few minutes covers all blobs.
+    // Hourly scans read them all too.
     hour.remove(LOOKUPS);
     hour.remove(CURSOR_STEPS);
-    Table::from([
-        ("idle hour".to_owned(), hour),
+    let table = Table::from([
+        (IDLE_HOUR.to_owned(), hour),
         ("median idle minute".to_owned(), median(&minutes)),
-    ])
+    ]);
+    (table, Writes { before, while_idle })
 }
 
 #[test]
 fn slow_an_idle_hour_does_the_expected_work() {
-    check("idle.json", measure);
+    let runs = at_both_sizes(measure);
+    check("idle.json", runs.each_ref().map(|(table, _)| table.clone()));
+
+    // These hold whatever `idle.json` says.
+    for (table, writes) in runs {
+        let mut paths = writes.before.iter();
+        let has_backup = paths.any(|path| path.to_string_lossy().contains("/.holdfast/backups/"));
+        assert!(has_backup, "backups are off or not observed: {writes:#?}");
+        // The hour's only command saves the expiry clock, which is not worth a backup.
+        assert!(
+            writes.while_idle.is_empty(),
+            "an idle disk is written: {writes:#?}"
+        );
+        for (name, expected) in [(BACKEND_CALLS, 0), (DISK_SYNCS, 0), (DISK_PROBES, 1)] {
+            assert_eq!(table[IDLE_HOUR][name], expected, "{name} in an idle hour");
+        }
+    }
 }

@@ -22,14 +22,19 @@ const BODY: &[u8] = &[7; 4096];
 /// By operation.
 type Table = BTreeMap<String, Counts>;
 
-/// Simulates `measure` at both sizes, and compares its results with each other and with `file`.
-fn check(file: &str, measure: fn(&Meter, usize) -> Table) {
-    let [small, large] = SIZES.map(|objects| {
+fn at_both_sizes<T: Send>(measure: fn(&Meter, usize) -> T) -> [T; 2] {
+    SIZES.map(|objects| {
         sim::run(1, move || {
             let meter = Meter::default();
             metrics::with_local_recorder(&meter, || measure(&meter, objects))
         })
-    });
+    })
+}
+
+/// Compares the results of both sizes with each other and with `file`.
+fn check(file: &str, tables: [Table; 2]) {
+    eprintln!("the work at {SIZES:?} objects: {tables:#?}");
+    let [small, large] = tables;
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/assembly/tests/combined/costs");
     let path = folder.join(file);
     if std::env::var_os("UPDATE_REFERENCE").is_some() {

@@ -13,7 +13,7 @@ use super::super::past::PAST;
 use super::super::sim;
 use super::super::world::{OWNER, SECRET, World};
 use super::meter::{BACKEND_CALLS, COMMANDS, Counts, DISK_SYNCS, LOG_SYNCS, LOOKUPS, Meter};
-use super::{BODY, Table, check, median};
+use super::{BODY, Table, at_both_sizes, check, median};
 
 /// Too few suspects for the repair safety stop.
 const SAMPLES: usize = 11;
@@ -120,5 +120,5 @@ fn measure(meter: &Meter, objects: usize) -> Table {
 
 #[test]
 fn slow_operations_do_the_expected_work() {
-    check("operations.json", measure);
+    check("operations.json", at_both_sizes(measure));
 }
