@@ -174,8 +174,17 @@ pub(super) fn remove_replicated(world: &mut World) -> Option<()> {
     Some(())
 }
 
-/// Destroys or overwrites an object that the standby has, and returns its bucket.
-pub(super) fn remove_into_history(world: &mut World, primary: Site) -> String {
+/// Destroys or overwrites an object that the standby has.
+pub(super) fn remove_into_history(world: &mut World, primary: Site) {
+    remove_shared_object(world, primary, true);
+}
+
+/// Returns a bucket that has lost a version at the standby. An overwrite would take none from a versioned bucket.
+pub(super) fn destroy_into_history(world: &mut World, primary: Site) -> String {
+    remove_shared_object(world, primary, false)
+}
+
+fn remove_shared_object(world: &mut World, primary: Site, may_overwrite: bool) -> String {
     let standby = primary.other();
     let bucket = any_bucket(world);
     let key = world.new_name("removed");
@@ -183,7 +192,7 @@ pub(super) fn remove_into_history(world: &mut World, primary: Site) -> String {
     let body = put(world, primary, &target);
     await_object(world, standby, &target);
     expect_in_history(world, standby, &bucket, &key, &body);
-    if world.rng.u8(..3) == 0 {
+    if may_overwrite && world.rng.u8(..3) == 0 {
         put(world, primary, &target);
     } else {
         destroy_key(world, primary, &bucket, &key);

@@ -5,7 +5,7 @@ use super::super::world::{DAY, World};
 use super::SECOND;
 use super::promises::run_remedies;
 use super::requests::{PATIENCE, fail, retry};
-use super::site_clients::{HISTORY_DAYS, put, reconnect, remove_into_history};
+use super::site_clients::{HISTORY_DAYS, destroy_into_history, put, reconnect};
 use super::site_oracle::{await_object, check_history};
 use super::site_requests::Site::{First, Second};
 use super::sites::switch_to;
@@ -24,7 +24,7 @@ pub(super) fn switch_and_regain_window(world: &mut World) -> Option<()> {
     let target = format!("/{intact}/item");
     put(world, Second, &target);
     await_object(world, First, &target);
-    let pruned = remove_into_history(world, Second);
+    let pruned = destroy_into_history(world, Second);
     check_protected(world, &intact);
     switch_to(world, First);
     await_own_window(world, &intact);
