@@ -9,6 +9,7 @@ use node_storage::jobs::{BackgroundTask, StepError, next_tick};
 use node_storage::replication::{is_retried, last_comparison, wake_count};
 use raft::View;
 use raft_machine::{Fault, pair, queries, replication};
+use raft_time::ExponentialBackoff;
 use raft_types::current::Command;
 use raft_types::pair::completeness::{Frontier, Frontiers};
 use raft_types::pair::peer::SiteRequest;
@@ -22,7 +23,8 @@ use crate::administrator::Administrator;
 use crate::service::{AdminService, fault};
 
 const TICK: Duration = Duration::from_secs(1);
-const RETRY: Duration = Duration::from_secs(10);
+/// Starts short, because a standby refuses frontiers for the moment that it takes to learn of a promotion.
+const RETRY: ExponentialBackoff = ExponentialBackoff::new(TICK, Duration::from_secs(10));
 const REFRESH: Duration = Duration::from_secs(60);
 /// Pending rows that are searched for the first upload.
 const MAX_SEARCHED: usize = 4096;
@@ -162,7 +164,8 @@ pub(super) struct SendFrontiers {
     administrator: Arc<Administrator>,
     sent: Activities,
     refresh_at: Instant,
-    pause: Duration,
+    /// Zero unless the last request failed.
+    backoff: Duration,
 }
 
 impl SendFrontiers {
@@ -171,7 +174,7 @@ impl SendFrontiers {
             administrator,
             sent: Activities::new(),
             refresh_at: Instant::now(),
-            pause: TICK,
+            backoff: Duration::ZERO,
         }
     }
 }
@@ -180,10 +183,11 @@ impl BackgroundTask for SendFrontiers {
     const NAME: &'static str = "site-completeness";
 
     async fn wait(&mut self) {
-        next_tick(std::mem::replace(&mut self.pause, TICK)).await;
+        next_tick(self.backoff.max(TICK)).await;
     }
 
     async fn step(&mut self) -> Result<(), StepError> {
+        let backoff = std::mem::take(&mut self.backoff);
         let service = self.administrator.service()?;
         let mut before = std::mem::take(&mut self.sent);
         let sends = service.metadata.leads() && service.local_pair().is_some_and(|pair| pair.state.sends());
@@ -197,7 +201,7 @@ impl BackgroundTask for SendFrontiers {
         match send_changed(service, before).boxed().await {
             Ok(sent) => self.sent = sent,
             // The exchange reports a broken link and conflicting roles.
-            Err(Error::Unavailable(_) | Error::Refused(_)) => self.pause = RETRY,
+            Err(Error::Unavailable(_) | Error::Refused(_)) => self.backoff = RETRY.after(backoff),
             Err(error) => return Err(error.into()),
         }
         Ok(())
