@@ -7,7 +7,7 @@ use std::process::Command;
 use cluster_tests::machine::{Machine, PATIENCE, grown, grown_with, refusal};
 use cluster_tests::{Client, backend, tools, wait};
 use cluster_tests_kit::process::signal;
-use serde_json::{Value, json};
+use serde_json::json;
 
 pub(crate) const OBJECTS: u8 = 18;
 
@@ -53,19 +53,13 @@ async fn the_first_machine_is_replaced_and_another_is_retired() {
     first.join(&line);
     first.until_status("can survive 1 node failure").await;
     first.until_healthy().await;
-    // Placement is random, so only the total is known. A replacement ends with a rebalance, which status does not await.
-    let expected = 2 * u64::from(OBJECTS);
-    wait::until("two replicas of each object", PATIENCE, || async {
-        let listed = first.until_admin("backends list --json").await;
-        let disks: Vec<Value> = serde_json::from_str(&listed).unwrap();
-        let replicas: u64 = disks.iter().map(|disk| disk["replicas"].as_u64().unwrap()).sum();
-        (replicas == expected).then_some(()).ok_or(listed)
-    })
-    .await;
-    // The disks also keep moved replicas and abandoned writes, for garbage.min_age.
-    let stored =
-        [&first, &second, &third].map(|one| backend::attempts(&one.path("var/objects")).len() as u64);
-    assert!(stored.iter().sum::<u64>() >= expected, "{stored:?}");
+    // Placement is random, so only the total is known.
+    let replicas = [&first, &second, &third].map(|one| backend::attempts(&one.path("var/objects")).len());
+    assert_eq!(
+        replicas.iter().sum::<usize>(),
+        2 * usize::from(OBJECTS),
+        "{replicas:?}"
+    );
 
     // Deleted parts must not hold the drain up for garbage.min_age. History would keep them from becoming garbage.
     first
