@@ -13,6 +13,9 @@ use crate::timing::{Timing, millis};
 /// The lowest of this many round trips is reported, which leaves out queueing.
 const ROUND_TRIPS: usize = 10;
 
+/// For this many call timeouts, a report can still name a successor. A node that stays silent longer may be gone.
+const SUCCESSOR_TIMEOUTS: u32 = 6;
+
 pub(crate) struct Peers {
     pub(crate) own: RaftId,
     timing: Timing,
@@ -177,12 +180,31 @@ impl Peers {
 
     /// A voter that more members could use than this node or, if this node is unfit, as many.
     pub(crate) fn better_leader(&self, is_unfit: bool) -> Option<RaftId> {
+        // A slow disk can block log writes, and with them the Raft thread, which also runs the probes. They all time
+        // out then, while enough heartbeats get through to prevent an election. If the links are really down, this
+        // node has no quorum, so the transfer interrupts nothing.
+        let reaches_voter = self
+            .other_voters()
+            .any(|id| self.is_up(self.own, id) == Some(true));
+        if is_unfit && !reaches_voter {
+            return self.last_heard_fit_voter();
+        }
         let needed = self.followers(self.own) + usize::from(!is_unfit);
         self.sound_voters()
             .filter(|(id, peer)| !peer.report.has_slow_log && self.is_up(self.own, *id) == Some(true))
             .map(|(id, _)| (self.followers(id), id))
             .max()
             .filter(|(followers, _)| *followers >= needed)
+            .map(|(_, id)| id)
+    }
+
+    fn last_heard_fit_voter(&self) -> Option<RaftId> {
+        self.by_id
+            .iter()
+            .filter(|(id, peer)| self.voters.contains(*id) && peer.is_sound() && !peer.report.has_slow_log)
+            .filter_map(|(id, peer)| Some((peer.heard?, *id)))
+            .max()
+            .filter(|(heard, _)| heard.age() < self.timing.call() * SUCCESSOR_TIMEOUTS)
             .map(|(_, id)| id)
     }
 

@@ -66,6 +66,31 @@ fn an_unfit_leader_yields_only_to_a_fit_voter() {
 }
 
 #[test]
+fn an_unfit_leader_without_links_yields_to_the_last_heard_fit_voter() {
+    let mut peers = cluster(5);
+    peers.timing.max_round_trip = Duration::from_secs(1);
+    peers.voters.remove(&5);
+    for (id, seconds) in [(2, 8), (3, 9), (4, 40), (5, 7)] {
+        block(&mut peers, 1, id);
+        peers.entry(id).heard = Instant::now().checked_sub(Duration::from_secs(seconds));
+    }
+    assert_eq!(peers.better_leader(false), None);
+    assert_eq!(peers.better_leader(true), Some(2));
+    peers.entry(2).report.has_slow_log = true;
+    assert_eq!(peers.better_leader(true), Some(3));
+    peers.entry(3).differs = true;
+    assert_eq!(peers.better_leader(true), None, "4 is gone, and 5 is a learner");
+}
+
+#[test]
+fn an_unfit_leader_with_a_link_does_not_yield_to_a_silent_voter() {
+    let mut peers = cluster(3);
+    peers.entry(2).report.has_slow_log = true;
+    block(&mut peers, 1, 3);
+    assert_eq!(peers.better_leader(true), None);
+}
+
+#[test]
 fn nodes_heal_one_at_a_time_from_a_majority() {
     let mut peers = cluster(5);
     peers.entry(4).report.set_stage(Stage::Damaged);
