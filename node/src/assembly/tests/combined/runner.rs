@@ -200,9 +200,6 @@ impl Totals {
             rate(elapsed),
             rate(self.time)
         );
-        for (reason, count) in &self.excused {
-            println!("excused {count} times: {reason}");
-        }
         for name in self.reachable.difference(&self.reached) {
             println!("never reached: {name}");
         }
@@ -273,6 +270,9 @@ pub(super) fn explore() {
         }
     });
     let totals = totals.into_inner();
+    for (reason, count) in &totals.excused {
+        println!("excused {count} times: {reason}");
+    }
     if !is_single {
         totals.print(begun.elapsed());
     }

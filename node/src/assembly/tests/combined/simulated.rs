@@ -105,6 +105,7 @@ fn slow_a_standby_never_harms_production() {
         assert!(report.reached.contains(&format!("action {step}")), "{step}");
     }
     assert!(report.reached.contains("completeness checked"));
+    assert!(report.reached.contains("race without faults"));
 }
 
 #[test]

@@ -48,6 +48,11 @@ pub(super) struct Standby {
 }
 
 impl Standby {
+    /// Why the node of the second site has exited, if it has.
+    pub(super) fn poll_exit(&mut self) -> Option<String> {
+        self.node.poll_members().pop().map(|(_, cause)| cause)
+    }
+
     /// Starts the second site, and names it in the settings of the first.
     pub(super) fn start(world: &mut World) -> Self {
         let home = TcpListener::bind("127.0.0.1:0").unwrap();

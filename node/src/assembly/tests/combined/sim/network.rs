@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::{sleep, timeout};
 
-use super::{Host, active, chance, jitter, link_delay};
+use super::{Host, active, chance, jitter, link_delay, reach};
 
 const RELAY_HOST: &str = "network";
 /// Stands in for the TCP keepalive of peer connections.
@@ -146,6 +146,9 @@ async fn forward(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, mut wire: Receiv
         let length = from.read_buf(&mut buffer).await.unwrap_or(0);
         let crossed = cross(&mut wire).await;
         let is_lost = matches!(crossed, Wire::Lossy(percent) if chance(percent));
+        if is_lost {
+            reach("message lost");
+        }
         if length == 0 || is_lost || to.write_all(&buffer).await.is_err() {
             let _ = to.shutdown().await;
             return;

@@ -10,7 +10,7 @@ use super::faults::{can_write, end_faults, interrupt};
 use super::requests::{Pending, compare, fail, insist, read, write, write_line};
 use super::time::{after, timestamp};
 use super::worlds::{BULK, KEPT_DAYS, LOCKED, PLAIN};
-use super::{MIB, races};
+use super::{MIB, excuses, races};
 
 const KEYS: usize = 6;
 const WRITERS: usize = 4;
@@ -44,10 +44,7 @@ pub(super) fn during_requests(world: &mut World, event: impl FnOnce(&mut World))
     races::run(world, event);
     for (target, writing, reading) in requests {
         // The read goes first, because it may have seen either side of the write.
-        if let Some(response) = reading
-            .finish(world)
-            .filter(|response| matches!(response.status, 200 | 404))
-        {
+        if let Some(response) = reading.finish_with(world, &[200, 404]) {
             compare(world, 1, &target, &response);
         }
         if let Some(writing) = writing {
@@ -57,10 +54,7 @@ pub(super) fn during_requests(world: &mut World, event: impl FnOnce(&mut World))
 }
 
 fn finish_write(world: &mut World, target: &str, writing: Pending) {
-    if writing
-        .finish(world)
-        .is_some_and(|response| response.status < 300)
-    {
+    if writing.finish_with(world, &[200, 204]).is_some() {
         world.timed.oracle.acknowledge(target);
     } else {
         sim::reach("unknown outcome");
@@ -109,6 +103,7 @@ pub(super) fn upload_parts(world: &mut World) -> Option<()> {
         part.header("etag").unwrap()
     );
     world.timed.oracle.begin_write(&target, Some(&body));
+    let began = sim::now();
     let completed = insist(
         world,
         &format!("POST {target}?uploadId={id}"),
@@ -116,7 +111,11 @@ pub(super) fn upload_parts(world: &mut World) -> Option<()> {
         list.as_bytes(),
     );
     // A slow completion reports its error after the status.
-    (!completed.text().contains("<Error>")).then(|| world.timed.oracle.acknowledge(&target))
+    let has_failed = completed.text().contains("<Error>");
+    if has_failed && completed.status == 200 {
+        excuses::failed_request(world, began, true, completed.text());
+    }
+    (!has_failed).then(|| world.timed.oracle.acknowledge(&target))
 }
 
 /// Uploads two parts with a fault after each, and reads a copy across their boundary.

@@ -59,7 +59,10 @@ impl Disk {
         match access {
             Access::Written => self.measured = None,
             _ if self.mode == Mode::Broken => return Err(Errno::IO),
-            _ if matches!(self.mode, Mode::Flaky(percent) if sim::chance(percent)) => return Err(Errno::IO),
+            _ if matches!(self.mode, Mode::Flaky(percent) if sim::chance(percent)) => {
+                sim::reach("disk access failed");
+                return Err(Errno::IO);
+            }
             Access::Allocate(bytes) | Access::Write(bytes) if bytes > self.free() => {
                 return Err(Errno::NOSPC);
             }

@@ -81,6 +81,11 @@ pub(super) fn failed_command(world: &mut World, began: u64, detail: &str) {
     require_cause(world, 3, "command", cause, detail);
 }
 
+/// Such a command needs no cause, because it may wait for a job or for the other site.
+pub(super) fn retried_command() {
+    sim::excuse("a repeatable command fails and is retried");
+}
+
 pub(super) fn exited(world: &mut World, node: usize, detail: &str) {
     let cause = (sim::now() < world.timed.excuses.may_exit_until[node]).then_some("its rollback");
     require_cause(world, 5, "node", cause, detail);

@@ -72,6 +72,7 @@ pub(super) fn kill_trapped(world: &mut World) -> Option<()> {
     let (node, point) = STATE.with_borrow_mut(|state| state.trapped.take())?;
     world.note(&format!("{} is at the failpoint {point}", NAMES[node]));
     sim::reach("kill at a failpoint");
+    sim::reach(&format!("kill at {point}"));
     inject(world, Fault::Down(node));
     Some(())
 }

@@ -139,7 +139,17 @@ pub(super) const REACHABLE: &[&str] = &[
     "linearizability checked",
     "condition failed",
     "digests compared",
+    "race without faults",
+    "message lost",
+    "disk access failed",
+    "provider's response lost",
+    "provider's body cut",
     "kill at a failpoint",
+    // Before and after the commit of a PUT, and inside repair and garbage collection.
+    "kill at cp_p4",
+    "kill at cp_p6",
+    "kill at cp_r1",
+    "kill at cp_g1",
     // A snapshot was built, and one was installed.
     "failpoint cp_s1",
     "failpoint cp_s1_install",
@@ -259,5 +269,10 @@ pub(super) fn after_action(world: &mut World) {
 pub(super) fn finish(world: &mut World) {
     world.log("end");
     promises::check_recovery(world);
+    if world.timed.races.is_some() {
+        // In many histories, every earlier race is close enough to a fault to have an excuse.
+        races::race_without_faults(world);
+    }
+    faults::supervise(world);
     digests::compare(world);
 }

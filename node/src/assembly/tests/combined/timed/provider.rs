@@ -101,8 +101,10 @@ async fn handle(
         return Ok(response.map(whole_body));
     }
     if head.method != http::Method::GET || response.body().is_empty() {
+        sim::reach("provider's response lost");
         return Err(io::ErrorKind::ConnectionReset.into());
     }
+    sim::reach("provider's body cut");
     let length = response.body().len().to_string();
     Ok(with_header(response, "content-length", &length).map(half_body))
 }

@@ -235,5 +235,6 @@ pub(super) fn race_without_faults(world: &mut World) -> Option<()> {
     }
     read_all(world, 1);
     run(world, |_| {});
+    sim::reach("race without faults");
     Some(())
 }

@@ -73,6 +73,19 @@ impl Pending {
         }
         response
     }
+
+    /// As [`Self::finish`], for a valid request by the owner: every status but the `expected` needs an excuse.
+    pub(super) fn finish_with(self, world: &mut World, expected: &[u16]) -> Option<Response> {
+        let began = self.began;
+        let label = self.label.clone();
+        let response = self.finish(world).filter(|response| response.status < 500)?;
+        if expected.contains(&response.status) {
+            return Some(response);
+        }
+        // A lack of space is a server error.
+        excuses::failed_request(world, began, false, &format!("{label}: {response:?}"));
+        None
+    }
 }
 
 fn is_write(line: &str) -> bool {
@@ -215,7 +228,12 @@ pub(super) fn admin(world: &mut World, words: &str) -> Result<Value, String> {
 
 /// Retries a command that has no reason to fail, and that can be repeated.
 pub(super) fn require(world: &mut World, words: &str) -> Value {
-    retry(world, SECOND * 20, |world| admin(world, words).ok())
+    let run = |world: &mut World| {
+        admin(world, words)
+            .inspect_err(|_| excuses::retried_command())
+            .ok()
+    };
+    retry(world, SECOND * 20, run)
         .unwrap_or_else(|| fail(world, 3, "a command is refused without cause", words))
 }
 

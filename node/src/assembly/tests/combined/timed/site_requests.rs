@@ -3,6 +3,7 @@
 use super::super::node::{Response, elements};
 use super::super::world::World;
 use super::access::User;
+use super::excuses;
 use super::requests::{self, PATIENCE, Pending, fail, retry, write_line};
 use super::worlds::PLAIN;
 
@@ -133,7 +134,10 @@ impl Site {
     pub(super) fn require(self, world: &mut World, words: &str) -> serde_json::Value {
         let mut refusal = String::new();
         let output = retry(world, PATIENCE, |world| {
-            self.admin(world, words).map_err(|error| refusal = error).ok()
+            self.admin(world, words)
+                .inspect_err(|_| excuses::retried_command())
+                .map_err(|error| refusal = error)
+                .ok()
         });
         let Some(output) = output else {
             let detail = format!("{self:?}: {words}: {refusal}");

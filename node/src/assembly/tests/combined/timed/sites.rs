@@ -269,8 +269,11 @@ fn rejoin(world: &mut World) {
 
 /// Promise 5, once the first site is quiet.
 pub(super) fn check_both_sites(world: &mut World) {
-    if world.standby.is_none() {
+    let Some(second) = &mut world.standby else {
         return;
+    };
+    if let Some(cause) = second.poll_exit() {
+        fail(world, 5, "the second site exits", &cause);
     }
     for site in [Second, First] {
         check_site(world, 5, site);
