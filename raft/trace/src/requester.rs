@@ -19,6 +19,7 @@ tokio::task_local! {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exhausted {
     Connections,
+    RequestSlots,
     SignedChunks,
 }
 
@@ -29,11 +30,30 @@ pub struct Requester(Option<Arc<Mutex<State>>>);
 #[derive(Debug, Default)]
 struct State {
     connections: Option<Arc<Shares>>,
+    request_slots: Option<Arc<Shares>>,
     admission_wait: Duration,
     user: Option<Arc<str>>,
     is_transfer: bool,
-    connection: Option<Permit>,
+    permits: [Option<Permit>; 2],
     refusal: Option<Exhausted>,
+}
+
+impl State {
+    /// Takes a connection and a request slot from the user's shares, or neither.
+    fn begin_transfer(&mut self) -> Result<(), Exhausted> {
+        if let Some(user) = &self.user {
+            let take = |shares: Option<&Shares>, resource: Exhausted| {
+                shares
+                    .map(|shares| shares.try_take_one(user).ok_or(resource))
+                    .transpose()
+            };
+            let connection = take(self.connections.as_deref(), Exhausted::Connections)?;
+            let slot = take(self.request_slots.as_deref(), Exhausted::RequestSlots)?;
+            self.permits = [connection, slot];
+        }
+        self.is_transfer = true;
+        Ok(())
+    }
 }
 
 impl Requester {
@@ -69,6 +89,11 @@ impl Requester {
         self.with(|state| state.admission_wait)
     }
 
+    /// Names the limit on requests in flight that this request counts against.
+    pub fn set_request_slots(&self, slots: Arc<Shares>) {
+        self.with(|state| state.request_slots = Some(slots));
+    }
+
     /// The user must be authenticated, or a client could use up another's share.
     pub fn set_user(&self, user: Arc<str>) {
         self.with(|state| state.user = Some(user));
@@ -83,27 +108,20 @@ impl Requester {
         self.with(|state| state.user.clone().filter(|_| state.is_transfer))
     }
 
-    /// Declares a body whose pace the client sets, and returns whether it may run. A long one takes a connection from
-    /// the user's share, once per request. It never waits, because it would hold the connection meanwhile.
+    /// Declares a body whose pace the client sets, and returns whether it may run. A long one takes a connection and a
+    /// request slot from the user's shares, once per request. It never waits, because it would hold both meanwhile.
     #[must_use]
     pub fn admit_body(&self, length: u64) -> bool {
         let Some(state) = self.0.as_ref().filter(|_| length > LONGEST_SHORT_BODY) else {
             return true;
         };
-        let mut guard = state.lock();
-        let state = &mut *guard;
+        let mut state = state.lock();
         if !state.is_transfer
-            && let Some(connections) = &state.connections
-            && let Some(user) = &state.user
+            && let Err(resource) = state.begin_transfer()
         {
-            state.connection = connections.try_take_one(user);
-            if state.connection.is_none() {
-                state.refusal = Some(Exhausted::Connections);
-                return false;
-            }
+            state.refusal = Some(resource);
         }
-        state.is_transfer = true;
-        true
+        state.is_transfer
     }
 
     /// Records why the request is about to fail, for its response.
@@ -115,8 +133,8 @@ impl Requester {
         self.with(|state| state.refusal)
     }
 
-    /// Returns the connection to the share. Tasks of the request may run on.
+    /// Returns the connection and the request slot to their shares. Tasks of the request may run on.
     pub fn finish(&self) {
-        self.with(|state| state.connection = None);
+        self.with(|state| state.permits = [None, None]);
     }
 }

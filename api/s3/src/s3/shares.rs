@@ -20,7 +20,7 @@ pub(super) fn admit(requester: &Requester, length: u64) -> Result<(), S3Error> {
     if requester.admit_body(length) {
         Ok(())
     } else {
-        Err(slow_down(Exhausted::Connections))
+        Err(slow_down(requester.refusal().unwrap_or(Exhausted::Connections)))
     }
 }
 
@@ -29,6 +29,10 @@ pub(super) fn slow_down(resource: Exhausted) -> S3Error {
         Exhausted::Connections => {
             "Long transfers hold this user's share of the node's connections. Run fewer at once, or raise \
              server.max_connections."
+        }
+        Exhausted::RequestSlots => {
+            "Long transfers hold this user's share of the node's requests in flight. Run fewer at once, or raise \
+             server.max_concurrent_requests (max_concurrent_reads or max_concurrent_writes, if set)."
         }
         Exhausted::SignedChunks => {
             "Uploads hold this user's share of the node's memory for signed chunks. Run fewer at once, or send \

@@ -11,6 +11,7 @@ use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 use http::{HeaderMap, Method};
 use node_config::RequestLimits;
 use parking_lot::RwLock;
+use raft_trace::shares::Shares;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
@@ -41,6 +42,7 @@ struct Reloadable {
 #[derive(Clone)]
 struct Pool {
     slots: Arc<Semaphore>,
+    transfers: Arc<Shares>,
     size: usize,
     shed_threshold: Option<f64>,
     wait: Duration,
@@ -69,6 +71,7 @@ impl Limits {
             let slots = Arc::new(Semaphore::new(size));
             Some(Pool {
                 slots,
+                transfers: Arc::new(Shares::of_connections(size)),
                 size,
                 shed_threshold: config.shed_threshold,
                 wait: config.admission_wait,
@@ -138,10 +141,23 @@ impl Limits {
         })
     }
 
+    fn pool(&self, method: &Method) -> Option<&Pool> {
+        let is_read = method == Method::GET || method == Method::HEAD;
+        if is_read {
+            self.reads.as_ref()
+        } else {
+            self.writes.as_ref()
+        }
+    }
+
+    /// The slots that long transfers may hold; `None` without a limit.
+    pub(super) fn transfer_slots(&self, method: &Method) -> Option<Arc<Shares>> {
+        self.pool(method).map(|pool| Arc::clone(&pool.transfers))
+    }
+
     /// Takes a slot, which the request holds until its response has been sent.
     pub(super) async fn admit(&self, method: &Method) -> Result<Option<OwnedSemaphorePermit>, Rejection> {
-        let is_read = method == Method::GET || method == Method::HEAD;
-        let Some(pool) = (if is_read { &self.reads } else { &self.writes }) else {
+        let Some(pool) = self.pool(method) else {
             return Ok(None);
         };
         let occupancy = 1.0 - pool.slots.available_permits() as f64 / pool.size as f64;

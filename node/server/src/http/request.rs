@@ -44,6 +44,19 @@ pub(super) struct Shared<S> {
     pub(super) transfers: Arc<Shares>,
 }
 
+impl<S> Shared<S> {
+    /// For a request that has just been admitted.
+    fn requester(&self, method: &Method, arrived: Instant) -> Requester {
+        // Whole milliseconds, so that a request that was admitted at once reports no wait.
+        let waited = Duration::from_millis(arrived.elapsed().as_millis() as u64);
+        let requester = Requester::new(Some(Arc::clone(&self.transfers)), waited);
+        if let Some(slots) = self.routes.limits().transfer_slots(method) {
+            requester.set_request_slots(slots);
+        }
+        requester
+    }
+}
+
 /// The other end of a connection.
 #[derive(Clone, Copy)]
 pub(super) struct Peer {
@@ -141,9 +154,7 @@ pub(super) async fn answer<S: S3Surface>(
         (None, None) => timeout(shared.start_wait, shared.surface.wait()).await.ok(),
         (_, surface) => surface,
     };
-    // Whole milliseconds, so that a request that was admitted at once reports no wait.
-    let waited = Duration::from_millis(arrived.elapsed().as_millis() as u64);
-    let requester = Requester::new(Some(Arc::clone(&shared.transfers)), waited);
+    let requester = shared.requester(request.method(), arrived);
     let mut response = match (own, surface) {
         (Some(own), _) => own.map(|body| AnswerBody::own(body, in_flight)),
         (None, _) if let Some(client) = shared.routes.console_client(peer, &request) => {

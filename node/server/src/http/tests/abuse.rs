@@ -268,6 +268,20 @@ async fn one_user_gets_three_quarters_of_the_connections() {
         max_connections: 8,
         ..LONG_TIMEOUTS
     });
+    assert_share_is_six_transfers(&running).await;
+}
+
+#[tokio::test]
+async fn one_user_gets_three_quarters_of_the_request_slots() {
+    for config in [
+        "server: {max_concurrent_requests: 8}",
+        "server: {max_concurrent_requests: 2, max_concurrent_reads: 8}",
+    ] {
+        assert_share_is_six_transfers(&start_with(LONG_TIMEOUTS, config, None)).await;
+    }
+}
+
+async fn assert_share_is_six_transfers(running: &Running) {
     let mut transfers = Vec::new();
     for _ in 0..6 {
         let mut client = Raw::connect(running.address).await;
