@@ -399,6 +399,13 @@ impl<'a> FanOut<'a> {
                 break;
             };
             let id = backend.id;
+            // The provider is not excluded, so that a lack of memory cannot lower the number of required replicas.
+            if let Some(failover) = &self.memory.failover
+                && !self.route.is_disk(&backend)
+                && !Box::pin(failover.reserve(id)).await
+            {
+                break;
+            }
             match self
                 .route
                 .begin(self.epochs, backend, self.blob, self.stored)

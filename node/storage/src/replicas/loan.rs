@@ -7,6 +7,8 @@ use node_backend::{BodyMemory, Taken};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::failover_memory::FailoverMemory;
+
 /// A fast client transfers this many bytes before the node has waited [`PERIOD`] for it.
 const FAST_BYTES: usize = 1 << 20;
 const PERIOD: Duration = Duration::from_secs(1);
@@ -112,6 +114,8 @@ pub struct WriteMemory {
     pub(crate) _reserved: Arc<Taken>,
     /// `None` if the reservation covers the worst case.
     pub(crate) loan: Option<Loan>,
+    /// `None` if the reservation covers puts to providers.
+    pub(crate) failover: Option<FailoverMemory>,
 }
 
 impl WriteMemory {

@@ -144,7 +144,12 @@ impl BlobWriter {
             return 2 * length;
         }
         let chunk = self.chunk.bytes() as u64;
-        UNSEALED + 2 * chunk + copies * budget::streamed_put(chunk)
+        UNSEALED + 2 * chunk + copies * self.put_memory()
+    }
+
+    /// The buffers of one streamed put.
+    pub(crate) fn put_memory(&self) -> u64 {
+        budget::streamed_put(self.chunk.bytes() as u64)
     }
 
     /// The part of [`memory_for`](Self::memory_for) with which a write to disks can finish: one received piece, the
@@ -160,7 +165,7 @@ impl BlobWriter {
         if self.is_sealed_in_memory(length) || !route.has_spares() {
             return 0;
         }
-        REPLAY + budget::streamed_put(self.chunk.bytes() as u64)
+        REPLAY + self.put_memory()
     }
 
     /// The replay buffer to use instead if memory is plentiful. Providers mostly fail a put after its last byte, so it
@@ -172,7 +177,7 @@ impl BlobWriter {
             REPLAY
         };
         let applies = !self.is_sealed_in_memory(length) && route.has_providers();
-        applies.then(|| kept + budget::streamed_put(self.chunk.bytes() as u64))
+        applies.then(|| kept + self.put_memory())
     }
 
     /// The replay buffer for a buffered body, whose memory is reserved before its route is known. It holds all of it.
@@ -180,7 +185,7 @@ impl BlobWriter {
         if self.is_sealed_in_memory(length) {
             return 0;
         }
-        length + length / 64 + budget::streamed_put(self.chunk.bytes() as u64)
+        length + length / 64 + self.put_memory()
     }
 
     fn is_sealed_in_memory(&self, length: u64) -> bool {

@@ -472,3 +472,31 @@ async fn a_download_reserves_for_the_replica_that_it_reads() {
     until_in_use(&budget, 0).await;
     world.shutdown().await;
 }
+
+#[tokio::test]
+async fn an_upload_reserves_for_the_provider_that_it_fails_over_to() {
+    let budget = BodyBudget::new(BodyMemory::new(64 << 20));
+    let world = World::with(Options {
+        budget: budget.clone(),
+        blob_bytes: 8 << 20,
+        backends: 3,
+        ..Options::two_copies()
+    })
+    .await;
+    world.change_policy(|policy| policy.backends[2].is_provider = true);
+    let failure = Fault::FailBefore(|| ErrorKind::Unavailable);
+    world.backends[0].script.on(Operation::Put, When::Always, failure);
+    let content = bytes(1, LONG);
+    let (feeder, body) = TestBody::fed(LONG);
+    // More than the failed put queues, and less than the replay buffer holds.
+    feeder.send(content.slice(..800_000));
+    let upload = world.begin_put("k", body, conditions()).await;
+    until_in_use(&budget, UPLOAD_FLOOR + world.gateway.parts.writer.put_memory()).await;
+
+    feeder.send(content.slice(800_000..));
+    drop(feeder);
+    upload.await.unwrap().unwrap();
+    assert!(world.get("k").await.unwrap() == content);
+    until_in_use(&budget, 0).await;
+    world.shutdown().await;
+}

@@ -9,7 +9,7 @@ use api_s3::port::Error;
 use node_backend::Taken;
 
 use crate::objects::gateway::Gateway;
-use crate::replicas::{Route, WriteMemory};
+use crate::replicas::{FailoverMemory, Route, WriteMemory};
 
 /// For a buffered body, whose reservation already covers the write.
 pub(in crate::objects) fn prepaid(
@@ -63,6 +63,7 @@ pub(in crate::objects) async fn reserve(
         return Ok(WriteMemory {
             _reserved: Arc::new(taken),
             loan: Some(share.loan(working + route.replay_bytes - floor)),
+            failover: Some(FailoverMemory::new(share.share, writer.put_memory())),
         });
     }
 
@@ -76,5 +77,6 @@ fn without_loan(taken: Arc<Taken>) -> WriteMemory {
     WriteMemory {
         _reserved: taken,
         loan: None,
+        failover: None,
     }
 }
