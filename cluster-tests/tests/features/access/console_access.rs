@@ -6,6 +6,8 @@ use cluster_tests::{Answer, Client, Node, NodeConfig};
 use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
 
 use crate::operations::telemetry::logged;
 
@@ -55,6 +57,23 @@ impl Session {
         self.client
             .send(Method::GET, &format!("/ui/{page}"), &query, &headers, "")
             .await
+    }
+
+    /// Starts a download from the bucket `files`, and reads only its status.
+    async fn pause_download(&self, node: &Node, page: &str) -> TcpStream {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_recv_buffer_size(16 << 10).unwrap();
+        let mut stream = socket.connect(node.address()).await.unwrap();
+        let head = format!(
+            "GET /ui/{page}&bucket=files HTTP/1.1\r\nHost: {}\r\nCookie: {}\r\n\r\n",
+            node.address(),
+            self.cookie
+        );
+        stream.write_all(head.as_bytes()).await.unwrap();
+        let mut status = [0_u8; 12];
+        stream.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200", "{page}");
+        stream
     }
 
     /// Runs an action on the bucket `files`.
@@ -309,4 +328,41 @@ async fn blocking_public_access_stops_links() {
     node.reload(&format!("{CONFIG}block_public_access: true\n")).await;
     assert_shows(ui.follow(&link).await, 403, &["block_public_access"]);
     ui.post("share-link", "key=f/a&lifetime=1h").await.expect(403);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn downloads_count_against_their_users_share() {
+    let mut node = Node::prepare(&NodeConfig {
+        extra: CONFIG.to_owned(),
+        ..NodeConfig::default()
+    });
+    node.configure("server:\n", "server:\n  max_concurrent_reads: 8\n");
+    node.run();
+    node.ready().await;
+    node.waive_audit("the test is about admission");
+    fill(&node).await;
+    node.client()
+        .put("/files/f/a", vec![7_u8; 8 << 20])
+        .await
+        .expect(200);
+    let ui = Session::open(&node, ACCESS_KEY, SECRET_KEY).await;
+    let bob = admit_bob(&node).await;
+    let token = ui.share().await;
+    let link = format!("share?token={token}");
+    let mut paused = Vec::new();
+    for page in ["data?key=f/a", "zip?prefix=f/", link.as_str()].repeat(2) {
+        paused.push(ui.pause_download(&node, page).await);
+    }
+
+    assert_shows(
+        node.client().get("/files/f/a").await,
+        503,
+        &["max_concurrent_reads"],
+    );
+    assert_shows(ui.get("zip", &[("prefix", "f/")]).await, 429, &["your share"]);
+    ui.get("data", &[("key", "f/a")]).await.expect(503);
+    ui.follow(&token).await.expect(503);
+    ui.get("data", &[("key", "f/b")]).await.expect(200);
+    bob.get("data", &[("key", "f/a")]).await.expect(200);
+    drop(paused);
 }
