@@ -35,6 +35,9 @@ pub struct Comparison {
     pub matched: u64,
     #[prost(btree_map = "uint32, uint64", tag = "7")]
     pub(crate) counts: BTreeMap<u32, u64>,
+    /// The applied index at its start, in a site pair. Unset below level 9, because 0.5.0 cannot replace such a row.
+    #[prost(uint64, optional, tag = "8")]
+    pub start_index: Option<u64>,
 }
 
 impl Comparison {
@@ -177,6 +180,7 @@ mod tests {
                 finished: 5,
                 matched: 6,
                 counts: BTreeMap::from([(7, 8)]),
+                start_index: None,
             }),
             running: Some(Comparison::default()),
             followed_round: Some(3),

@@ -1,9 +1,14 @@
 //! Only the primary of a site pair fences and sends.
 
-use cluster_tests::machine::grown;
+use cluster_tests::machine::{Machine, PATIENCE, grown};
 use cluster_tests::proxy::Link;
+use cluster_tests::wait;
 
-use super::whole_sites::{empty_site, endpoint, invite, join, switch, until_get, until_sent};
+use super::whole_sites::{empty_site, endpoint, invite, join, paired, switch, until_get, until_sent};
+
+fn claims_completeness(standby: &Machine) -> bool {
+    standby.admin("site status --json").json()["buckets"][0]["complete_until_ms"].is_u64()
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_an_unseen_promotion_leaves_production_alone() {
@@ -31,6 +36,7 @@ async fn slow_an_unseen_promotion_leaves_production_alone() {
     until_get(&at_b, "/bucket/deleted", 404).await;
     let refusal = a.admin("site demote --wait 1m").expect(1).words;
     assert!(refusal.contains("resolve --versions"), "{refusal}");
+    assert!(!claims_completeness(&b));
 
     b.admin("site resolve --versions discard --yes").expect(0);
     switch(&a, &b);
@@ -49,4 +55,14 @@ async fn slow_a_leader_without_clients_sends() {
     follower.client(&key).put("/bucket/key", "x").await.expect(200);
     join(&follower, &invite(&b, "http"), &endpoint(&follower, "http")).expect(0);
     until_get(&b.client(&key), "/bucket/key", 200).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_a_standby_claims_no_purged_key() {
+    let (a, b, key) = paired().await;
+    a.client(&key).put("/bucket/key", "x").await.expect(200);
+    until_sent(&a).await;
+    wait::until_true("a claim", PATIENCE, || claims_completeness(&b)).await;
+    b.admin("buckets history purge bucket key --yes").expect(0);
+    assert!(!claims_completeness(&b));
 }

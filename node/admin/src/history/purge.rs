@@ -16,6 +16,7 @@ use raft_types::{BucketId, ObjectKey, VersionId};
 use super::lookup;
 use super::shared::{execute, gateway_failed, loggable, parse};
 use crate::service::{AdminService, fault};
+use crate::sites::record_purge;
 
 /// The versions to erase in each bucket, oldest first.
 type Targets = Vec<(BucketId, Vec<VersionId>)>;
@@ -61,6 +62,9 @@ pub(super) async fn purge(
     audit!(WARN, "admin.history.purge", %admin, bucket = %request.bucket, key = loggable(service, &request.key), version_id = request.version_id.as_deref(), versions = report.versions, %snapshots, "admin is purging a key");
     for (bucket, versions) in targets {
         for chunk in versions.chunks(MAX_TARGETS) {
+            if only.is_none() {
+                record_purge(service, bucket, key.clone()).await?;
+            }
             let targets = chunk
                 .iter()
                 .map(|&version| VersionTarget {

@@ -6,12 +6,12 @@ use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 use node_common::human::{self, moment};
 use raft::View;
-use raft_machine::{Fault, history, job_rows, queries, replication};
+use raft_machine::{Fault, history, job_rows, pair, queries, replication};
 use raft_types::current::{Command, Feature};
 use raft_types::pair::PairRecord;
 use raft_types::pair::completeness::{Completeness, Frontier, Frontiers};
 use raft_types::rules::JobRow;
-use raft_types::{BucketId, MillisUtc, Record};
+use raft_types::{BucketId, MillisUtc, ObjectKey, Record};
 
 use super::channel::decode;
 use super::control::refused;
@@ -70,10 +70,42 @@ fn follow(view: &View, pair: &PairRecord, mut frontier: Frontier) -> Result<Opti
     if frontier.instance.as_ref() != Some(&instance) {
         frontier.sent_before = None;
     }
-    let mut record =
-        read(view, pair, bucket)?.unwrap_or_else(|| Completeness::new(pair.revision, instance, &frontier));
+    let mut record = match read(view, pair, bucket)? {
+        Some(record) => record,
+        // Not every change of the pair's row starts a comparison.
+        None if is_purged(view, bucket)? => Completeness::purged(pair.revision, instance),
+        None => Completeness::new(pair.revision, instance, &frontier),
+    };
     record.follow(&frontier);
     job_rows::replace(view, JobRow::Completeness(bucket), record.encode()).map(Some)
+}
+
+fn is_purged(view: &View, bucket: BucketId) -> Result<bool, Fault> {
+    let stored = job_rows::read(view, JobRow::Completeness(bucket), Completeness::decode)?;
+    Ok(stored.is_some_and(|stored| stored.is_purged))
+}
+
+/// Withdraws a standby's claim before it purges the live versions of a key. This requests no comparison, which would
+/// send the key again before the admin has purged it at the primary.
+pub(crate) async fn record_purge(
+    service: &AdminService,
+    bucket: BucketId,
+    key: ObjectKey,
+) -> Result<(), Error> {
+    update(service, move |view| mark_purged(view, bucket, &key))
+        .boxed()
+        .await
+}
+
+fn mark_purged(view: &View, bucket: BucketId, key: &ObjectKey) -> Result<Option<Command>, Fault> {
+    if let Some(pair) = pair::covering(view, bucket)?.filter(|pair| pair.state.receives())
+        && queries::has_feature(view, Feature::OrderedRemovals)?
+        && replication::named_entry(view, bucket, key, None)?.is_some()
+    {
+        let record = Completeness::purged(pair.revision, replication::instance(view, bucket)?);
+        return job_rows::replace(view, JobRow::Completeness(bucket), record.encode()).map(Some);
+    }
+    Ok(None)
 }
 
 /// Withdraws all claims, for a removal that the primary did not send.
@@ -87,7 +119,8 @@ pub(super) async fn forget(service: &AdminService) -> Result<(), Error> {
 fn clear(view: &View, bucket: BucketId) -> Result<Option<Command>, Fault> {
     let row = JobRow::Completeness(bucket);
     let stored = job_rows::record(view, row)?.cursor;
-    Ok((!stored.is_empty()).then(|| row.compare_and_set(stored, Bytes::new())))
+    let may_claim = !stored.is_empty() && !is_purged(view, bucket)?;
+    Ok(may_claim.then(|| row.compare_and_set(stored, Bytes::new())))
 }
 
 /// Repeats a compare-and-set that has lost against a concurrent one.

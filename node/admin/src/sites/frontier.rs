@@ -13,7 +13,7 @@ use raft_time::ExponentialBackoff;
 use raft_types::current::Command;
 use raft_types::pair::completeness::{Frontier, Frontiers};
 use raft_types::pair::peer::SiteRequest;
-use raft_types::replication::ReplicationChange;
+use raft_types::replication::{Kind, ReplicationChange};
 use raft_types::{BucketId, BucketName, MillisUtc, Record, VersionId};
 use tokio::time::{Duration, Instant};
 
@@ -49,11 +49,20 @@ pub(super) fn read(view: &View, id: BucketId, bucket: BucketName, now: MillisUtc
         sent_before: None,
         complete_at: None,
         is_full: pair::removal_order(view, id)?.refused.is_some(),
+        compared_from: None,
     };
     // Only a comparison shows that the standby has what is not queued.
     let Some(last) = last_comparison(view, id)?.filter(|last| last.failure().is_none()) else {
         return Ok(frontier);
     };
+    frontier.compared_from = last.start_index.map(|index| VersionId {
+        index,
+        ..frontier.read_at
+    });
+    // A rehearsal's writes and delete markers may hide or replace the primary's versions.
+    if last.count(Kind::OnlyThere) > 0 {
+        return Ok(frontier);
+    }
     let is_compared = last.request >= wake_count(view, id)?;
     for (version, row) in replication::pending(view, id, None, MAX_SEARCHED)? {
         let is_replicable = row.failure.as_deref().is_none_or(is_retried);

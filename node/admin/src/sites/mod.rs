@@ -25,6 +25,7 @@ use raft_types::pair::PairRecord;
 use tonic::{Request, Response, Status};
 
 use self::channel::Channel;
+pub(crate) use self::completeness::record_purge;
 use crate::administrator::Administrator;
 use crate::service::AdminService;
 

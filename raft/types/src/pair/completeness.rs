@@ -33,6 +33,8 @@ record! {
         5 => complete_at: Option<MillisUtc>,
         /// Whether the standby has refused a pending version for lack of space.
         6 => is_full: bool,
+        /// A position that the primary had reached when its last finished comparison began.
+        7 => compared_from: Option<VersionId>,
     }
 }
 
@@ -49,6 +51,10 @@ record! {
         4 => is_full: bool,
         /// The instance of the standby's bucket. A recovery changes it, and may lose versions.
         5 => instance: String,
+        /// Whether the standby has purged versions that the primary may still count as sent.
+        6 => is_purged: bool,
+        /// The position of the first frontier after that purge.
+        7 => purged_before: Option<VersionId>,
     }
 }
 
@@ -62,12 +68,37 @@ impl Completeness {
             floor: first.read_at,
             complete: None,
             is_full: false,
+            is_purged: false,
+            purged_before: None,
+        }
+    }
+
+    /// The record after a purge at the standby. It claims nothing until a later comparison has finished.
+    #[must_use]
+    pub fn purged(pair_revision: u64, instance: String) -> Self {
+        Self {
+            pair_revision,
+            instance,
+            floor: VersionId::from_bytes([0; 16]),
+            complete: None,
+            is_full: false,
+            is_purged: true,
+            purged_before: None,
         }
     }
 
     /// Advances or withdraws the claim.
     pub fn follow(&mut self, frontier: &Frontier) {
         self.is_full = frontier.is_full;
+        if self.is_purged {
+            self.floor = self.floor.max(frontier.read_at);
+            self.purged_before = self.purged_before.or(Some(frontier.read_at));
+            // An earlier comparison may have passed the key before the purge.
+            if frontier.compared_from < self.purged_before {
+                return;
+            }
+            self.is_purged = false;
+        }
         let claimed = self.complete.map(|point| point.position);
         match frontier.sent_before {
             Some(position) if Some(position) >= claimed => {
@@ -108,6 +139,7 @@ mod tests {
             sent_before: sent_before.map(position),
             complete_at: time.map(MillisUtc),
             is_full: false,
+            compared_from: None,
         }
     }
 
@@ -131,6 +163,22 @@ mod tests {
     }
 
     #[test]
+    fn a_purge_needs_a_comparison_that_began_later() {
+        let mut record = Completeness::purged(1, String::new());
+        for (step, compared_from, mut next, expected) in [
+            ("unnoticed", 1, frontier(3, Some(3), Some(30)), None),
+            ("was running", 2, frontier(4, Some(4), Some(40)), None),
+            ("found missing", 5, frontier(6, Some(1), None), None),
+            ("a late claim", 2, frontier(4, Some(4), Some(40)), None),
+            ("sent again", 5, frontier(7, Some(7), Some(70)), Some(70)),
+        ] {
+            next.compared_from = Some(position(compared_from));
+            record.follow(&next);
+            assert_eq!(record.until(), expected.map(MillisUtc), "{step}");
+        }
+    }
+
+    #[test]
     fn stored_bytes_are_pinned() {
         let id = |tag: u8| [vec![tag, 16], vec![7; 16]].concat();
         let point = Some(Point {
@@ -143,13 +191,16 @@ mod tests {
             complete: point,
             is_full: true,
             instance: "a".to_owned(),
+            is_purged: true,
+            purged_before: Some(position(7)),
         };
         let expected = [
             vec![8, 1],
             id(18),
             vec![26, 20],
             id(10),
-            vec![16, 5, 32, 1, 42, 1, 97],
+            vec![16, 5, 32, 1, 42, 1, 97, 48, 1],
+            id(58),
         ];
         assert_eq!(record.encode(), expected.concat());
         let order = RemovalOrder {

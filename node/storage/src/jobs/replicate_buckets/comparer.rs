@@ -70,11 +70,17 @@ async fn turn(shared: &Shared, bucket: BucketId, has_failed: bool) -> Result<(),
 async fn advance(shared: &Shared, link: &Link, stored: &mut Stored, request: u64) -> Result<(), Error> {
     let goal = goal_digest(&link.goal, link.period());
     stored.running.take_if(|running| running.goal != goal);
+    let start_index = {
+        let view = shared.metadata.local();
+        let is_stored = link.site.is_covered() && queries::has_feature(&view, Feature::OrderedRemovals)?;
+        is_stored.then(|| view.applied_index())
+    };
     loop {
         let running = stored.running.get_or_insert_with(|| Comparison {
             goal: goal.clone(),
             request,
             is_demoted: link.site.is_standby(),
+            start_index,
             ..Comparison::default()
         });
         let after = running.after.take().and_then(|key| ObjectKey::new(key).ok());

@@ -1,6 +1,7 @@
 //! The order of removals, and what a standby claims, while uploads are behind. The tests act as the sender.
 
-use raft_types::replication::{Compared, Mark, Marks, Progress, ReplicationChange, Revisions};
+use raft_machine::job_rows;
+use raft_types::replication::{Compared, Kind, Mark, Marks, Progress, ReplicationChange, Revisions};
 use raft_types::rules::JobRow;
 
 use super::*;
@@ -18,7 +19,7 @@ impl Lagging {
         let (a, b) = Box::pin(sites("", "")).await;
         let bucket = a.share_data_bucket().await;
         let both = Self { a, b, bucket };
-        both.finish_comparison().await;
+        both.finish_comparison(0).await;
         both.a.write_object("dump-1").await;
         both.mark_head(Progress::Sent("null".to_owned())).await;
         both.refresh().await;
@@ -44,7 +45,8 @@ impl Lagging {
             .round
     }
 
-    async fn finish_comparison(&self) {
+    /// `extras` counts the versions that only the standby has.
+    async fn finish_comparison(&self, extras: u8) {
         let there = self.b.data_bucket().unwrap();
         let goal = Compared {
             round: self.round(),
@@ -52,12 +54,14 @@ impl Lagging {
             destination: String::new(),
             instance: Some(replication::instance(&self.b.world.metadata.local(), there).unwrap()),
         };
-        // The encoding of a last comparison with this goal and no findings.
-        let mut row = vec![10_u8, 34, 10, 32];
+        // The encoding of a last comparison with this goal, that count and a start index of two bytes.
+        let mut row = vec![10_u8, 43, 10, 32];
         row.extend(queries::revision_of(goal.encode()).0);
-        self.a
-            .done(JobRow::Comparisons(self.bucket).compare_and_set(Bytes::new(), row.into()))
-            .await;
+        row.extend([58, 4, 8, Kind::OnlyThere.number(), 16, extras]);
+        let index = self.view().applied_index();
+        row.extend([64, (index as u8) | 0x80, (index >> 7) as u8]);
+        let store = job_rows::replace(&self.view(), JobRow::Comparisons(self.bucket), row).unwrap();
+        self.a.done(store).await;
         self.a
             .done(Command::replication(
                 self.bucket,
@@ -187,5 +191,43 @@ async fn a_full_standby_takes_removals_and_names_its_history() {
     assert_eq!(both.send().await, 0);
     let problem = completeness::space_problem(&both.b.world.metadata.local(), &both.b.pair());
     assert!(problem.unwrap().unwrap().contains("history set bucket --window"));
+    Box::pin(both.catch_up()).await;
+}
+
+#[tokio::test]
+async fn a_standby_with_its_own_versions_claims_nothing() {
+    let both = Box::pin(Lagging::new()).await;
+    both.mark_head(Progress::Sent("null".to_owned())).await;
+    for extras in [1, 0] {
+        both.finish_comparison(extras).await;
+        both.refresh().await;
+        assert_eq!(both.claim().is_some(), extras == 0);
+    }
+    shut_down([both.a, both.b]).await;
+}
+
+#[tokio::test]
+async fn a_purge_withholds_the_claim_until_the_next_comparison() {
+    let both = Box::pin(Lagging::new()).await;
+    both.b.join(&both.a, PairState::Primary).await;
+    both.b.write_object("live").await;
+    both.b.join(&both.a, PairState::Standby).await;
+    both.mark_head(Progress::Sent("null".to_owned())).await;
+    let there = both.b.data_bucket().unwrap();
+    for (key, is_claimed) in [("absent", true), ("live", false)] {
+        completeness::record_purge(&both.b.service, there, key.parse().unwrap())
+            .await
+            .unwrap();
+        both.refresh().await;
+        assert_eq!(both.claim().is_some(), is_claimed, "{key}");
+    }
+    // Neither a discard nor a new revision of the pair's row forgets the purge.
+    Box::pin(completeness::forget(&both.b.service)).await.unwrap();
+    both.b.join(&both.a, PairState::Standby).await;
+    both.refresh().await;
+    assert_eq!(both.claim(), None);
+
+    both.a.write_object("later").await;
+    both.finish_comparison(0).await;
     Box::pin(both.catch_up()).await;
 }
