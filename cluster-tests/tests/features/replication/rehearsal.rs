@@ -1,6 +1,6 @@
 //! The manual's rehearsal of a fail-over.
 
-use cluster_tests::machine::PATIENCE;
+use cluster_tests::machine::{Machine, PATIENCE};
 use cluster_tests::wait;
 use http::Method;
 
@@ -13,6 +13,13 @@ const OBJECTS: [&str; 4] = [
     "/bucket/deleted",
     "/bucket/tagged",
 ];
+
+async fn pair_again(a: &Machine, b: &Machine) {
+    let invitation = b.admin(&format!("site invite --convert {}", endpoint(b, "http")));
+    join(a, &invitation.expect(0).out, &endpoint(a, "http")).expect(0);
+    let has_period = || b.admin("site status --json").json()["period"] == 1;
+    wait::until_true("the standby's greeting", PATIENCE, has_period).await;
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_a_rehearsal_leaves_no_trace() {
@@ -41,11 +48,8 @@ async fn slow_a_rehearsal_leaves_no_trace() {
     a.admin("access-keys create app").expect(0);
     a.admin("users delete retired --yes").expect(0);
 
-    let invitation = b.admin(&format!("site invite --convert {}", endpoint(&b, "http")));
-    join(&a, &invitation.expect(0).out, &endpoint(&a, "http")).expect(0);
+    pair_again(&a, &b).await;
     until_get(&at_b, "/bucket/meanwhile", 200).await;
-    let has_period = || b.admin("site status --json").json()["period"] == 1;
-    wait::until_true("the standby's greeting", PATIENCE, has_period).await;
     b.admin("site resolve --versions discard --yes").expect(0);
     at_b.get("/bucket/kept").await.expect(200);
     for path in OBJECTS {
@@ -66,4 +70,31 @@ async fn slow_a_rehearsal_leaves_no_trace() {
         site.client(&tested).get("/bucket/kept").await.expect(200);
         site.client(&retired).get("/bucket/kept").await.expect(403);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_a_rehearsals_legal_hold_has_a_remedy() {
+    let (a, b, key) = paired().await;
+    let set_hold = async |site: &Machine, status: &str| {
+        let body = format!("<LegalHold><Status>{status}</Status></LegalHold>");
+        let s3 = site.client(&key);
+        s3.send(Method::PUT, "/locked/key", &[("legal-hold", "")], &[], body)
+            .await
+            .expect(200);
+    };
+    let at_a = a.client(&key);
+    let lock = [("x-amz-bucket-object-lock-enabled", "true")];
+    at_a.send(Method::PUT, "/locked", &[], &lock, "")
+        .await
+        .expect(200);
+    at_a.put("/locked/key", "production").await.expect(200);
+    until_sent(&a).await;
+
+    b.admin("site unpair --yes").expect(0);
+    set_hold(&b, "ON").await;
+    pair_again(&a, &b).await;
+    let refusal = a.admin("site demote --wait 1m").expect(1).words;
+    assert!(refusal.contains("put-object-legal-hold"), "{refusal}");
+    set_hold(&a, "OFF").await;
+    switch(&a, &b);
 }

@@ -7,7 +7,7 @@ use api_s3::documents::replication::ReplicationRules;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use node_common::human::counted;
-use node_storage::replication::{Link, wake_command};
+use node_storage::replication::{LIFT_HOLD, Link, wake_command};
 use raft::View;
 use raft_machine::{Fault, history, pair, queries, replication};
 use raft_types::current::{Command, DeleteResult, DocumentKind, Outcome, Rejection};
@@ -197,7 +197,7 @@ async fn send_bucket(service: &AdminService, channel: &Channel, bucket: BucketId
     }
     match locked.first() {
         Some(key) => Err(Error::Refused(format!(
-            "the standby keeps deleted versions until their locks end, such as one of {:?}",
+            "the standby keeps deleted versions until their locks end, such as one of {:?}. {LIFT_HOLD}",
             key.as_str()
         ))),
         None => Ok(()),

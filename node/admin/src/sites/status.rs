@@ -20,6 +20,9 @@ use crate::service::{AdminService, fault};
 const MAX_LAG_MS: u64 = 15 * 60_000;
 pub(super) const ONLY_THERE: &str =
     "the standby has versions that the primary lacks; run `holdfast admin site resolve --versions` there";
+/// The later change of a hold wins, even if it repeats the value.
+const CHANGED_HOLD: &str = ". If a legal hold was changed at the standby, set it again at the primary, on or off, with \
+                            `aws s3api put-object-legal-hold --version-id`";
 
 /// A bucket, as the sending site sees it.
 pub(super) struct Bucket {
@@ -75,7 +78,13 @@ fn read_bucket(view: &View, id: BucketId, now: MillisUtc) -> Result<Bucket, Faul
             (last.count(Kind::Forgotten), ONLY_THERE),
         ];
         let cause = causes.into_iter().find(|(count, _)| *count > 0);
-        bucket.failure = last.failure().or(cause.map(|(_, why)| why.to_owned()));
+        let advice = if last.count(Kind::Different) > 0 {
+            CHANGED_HOLD
+        } else {
+            ""
+        };
+        let failure = last.failure().map(|why| why + advice);
+        bucket.failure = failure.or(cause.map(|(_, why)| why.to_owned()));
     }
     Ok(bucket)
 }

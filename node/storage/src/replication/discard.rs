@@ -14,6 +14,10 @@ use raft_types::{BucketId, BucketName, ObjectKey};
 use super::Error;
 use crate::objects::Gateway;
 
+/// A standby refuses clients' changes, and the primary cannot address a version that it lacks.
+pub const LIFT_HOLD: &str = "To lift a legal hold at the standby, run `site unpair` there, lift it with an S3 client, and pair \
+                             again with `site invite --convert`";
+
 /// Discards versions of one bucket, and collects those that locks keep.
 #[derive(Debug)]
 pub struct Discard<'a> {
@@ -99,7 +103,7 @@ impl<'a> Discard<'a> {
         };
         let keys = counted(self.locked.len() as u64, "key");
         Err(Error::bucket(format!(
-            "versions of {keys} are locked, such as {lock}; use `--versions keep`"
+            "versions of {keys} are locked, such as {lock}; `--versions keep` sends them after the next switch. {LIFT_HOLD}"
         )))
     }
 }

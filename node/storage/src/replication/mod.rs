@@ -19,7 +19,7 @@ mod status;
 mod unqueue;
 mod verify;
 
-pub use discard::Discard;
+pub use discard::{Discard, LIFT_HOLD};
 pub use error::Error;
 pub(crate) use error::Scope;
 pub(crate) use failure::Failure;

@@ -72,6 +72,7 @@ async fn a_lock_is_named_and_a_kept_bucket_returns_after_a_switch() {
     let (a, b) = Box::pin(with_unsent_write(true)).await;
     let refusal = resolve_deleted(&b, false).await;
     assert!(refusal.contains(r#""unsent" by a legal hold"#), "{refusal}");
+    assert!(refusal.contains("`site unpair`"), "{refusal}");
     assert_eq!(resolve_deleted(&b, true).await, "");
     assert!(a.sync().await.is_empty());
     Box::pin(b.world.get("unsent")).await.unwrap();
