@@ -50,6 +50,14 @@ async fn slow_a_rehearsal_leaves_no_trace() {
 
     pair_again(&a, &b).await;
     until_get(&at_b, "/bucket/meanwhile", 200).await;
+    // The tagged version counts once the primary has nothing unsent.
+    let is_previewed = || {
+        let declined = b.admin("site resolve --versions discard").expect(1).words;
+        let (losses, _) = declined.split_once("Type `yes`").unwrap();
+        losses.contains(r#"bucket bucket: this site loses 3 versions, starting at "overwritten""#)
+    };
+    wait::until_true("a preview of three versions", PATIENCE, is_previewed).await;
+    at_b.get("/bucket/test").await.expect(200);
     b.admin("site resolve --versions discard --yes").expect(0);
     at_b.get("/bucket/kept").await.expect(200);
     for path in OBJECTS {

@@ -174,7 +174,7 @@ pub(super) struct SendFrontiers {
     sent: Activities,
     refresh_at: Instant,
     /// Zero unless the last request failed.
-    backoff: Duration,
+    pub(super) backoff: Duration,
 }
 
 impl SendFrontiers {

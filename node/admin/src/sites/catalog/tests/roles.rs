@@ -1,9 +1,11 @@
 //! A site that is not the primary leaves the primary alone, and status tells what it lacks to become one.
 
+use node_storage::jobs::BackgroundTask;
 use raft_types::document::PutDocument;
 use raft_types::replication::{Compared, ReplicationChange};
 
 use super::*;
+use crate::administrator::Administrator;
 use crate::sites::{demotion, frontier, status};
 
 const ADMIN: Admin = Admin::Local { user: None };
@@ -15,6 +17,11 @@ async fn enter(node: &Node, state: PairState, period: u64) {
         ..node.pair()
     };
     Box::pin(control::store(&node.service, &mut pair)).await.unwrap();
+}
+
+fn round(node: &Node) -> u64 {
+    let site = replication::site(&node.world.metadata.local(), node.photos());
+    site.unwrap().unwrap().round
 }
 
 async fn greet(node: &Node) -> Greeting {
@@ -43,13 +50,7 @@ async fn only_a_sender_fences() {
 #[tokio::test]
 async fn a_standby_takes_its_primarys_period() {
     let (a, b) = Box::pin(sites("", "")).await;
-    let round = || {
-        replication::site(&a.world.metadata.local(), a.photos())
-            .unwrap()
-            .unwrap()
-            .round
-    };
-    let before = round();
+    let before = round(&a);
     enter(&b, PairState::Standby, 3).await;
     Box::pin(demotion::check_standby_followed(&a.service))
         .await
@@ -67,7 +68,7 @@ async fn a_standby_takes_its_primarys_period() {
     Box::pin(demotion::check_standby_followed(&a.service))
         .await
         .unwrap();
-    assert_eq!(round(), before + 1, "only the break outdates the comparisons");
+    assert_eq!(round(&a), before + 1, "only the break outdates the comparisons");
     shut_down([a, b]).await;
 }
 
@@ -128,13 +129,7 @@ async fn restrictions_that_only_the_standby_has_are_warnings() {
 #[tokio::test]
 async fn the_common_report_finds_a_restored_standby() {
     let (a, b) = Box::pin(sites("", "")).await;
-    let round = || {
-        replication::site(&a.world.metadata.local(), a.photos())
-            .unwrap()
-            .unwrap()
-            .round
-    };
-    let before = round();
+    let before = round(&a);
     let present = replication::instance(&b.world.metadata.local(), b.photos()).unwrap();
     for (instance, expected) in [(present, before), ("earlier".to_owned(), before + 1)] {
         let compared = ReplicationChange::Compared(Compared {
@@ -152,7 +147,27 @@ async fn the_common_report_finds_a_restored_standby() {
                 .await
                 .unwrap();
         }
-        assert_eq!(round(), expected);
+        assert_eq!(round(&a), expected);
     }
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
+async fn refused_frontiers_back_off_until_one_is_accepted() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    let administrator = Administrator::default();
+    administrator.open(AdminService {
+        identity: a.service.identity.clone(),
+        agreement: Arc::clone(&a.service.agreement),
+        ..admin_service(&a.world)
+    });
+    let mut task = frontier::SendFrontiers::new(Arc::new(administrator));
+    // A standby refuses frontiers while its period differs from the primary's, which is 1.
+    for (period, seconds) in [(3, 1), (3, 2), (3, 4), (3, 8), (3, 10), (3, 10), (1, 0)] {
+        enter(&b, PairState::Standby, period).await;
+        Box::pin(task.step()).await.unwrap();
+        assert_eq!(task.backoff.as_secs(), seconds);
+    }
+    drop(task);
     shut_down([a, b]).await;
 }
