@@ -254,7 +254,7 @@ impl Watch {
 
     /// Charges the request to the record's user, who has been authenticated. Anonymous clients count as one user.
     pub(crate) fn admit(&self, parts: &Parts) -> Result<(), S3Error> {
-        self.observer.progressed(&self.record, &self.details);
+        self.report_running();
         self.requester
             .set_user(self.record.user.clone().unwrap_or_default());
         if self.has_body() {
@@ -263,9 +263,14 @@ impl Watch {
         Ok(())
     }
 
+    /// Lists the request among the running ones until it is dropped.
+    pub(crate) fn report_running(&self) {
+        self.observer.progressed(&self.record, &self.details);
+    }
+
     fn report_progress(&self) {
         if self.client.is_recording() {
-            self.observer.progressed(&self.record, &self.details);
+            self.report_running();
         }
     }
 

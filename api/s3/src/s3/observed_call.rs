@@ -35,6 +35,7 @@ impl ObservedCall {
         record.key = key.cloned();
         record.access_key = Some(Arc::clone(caller.access_key()));
         record.user = Some(Arc::clone(caller.user()));
+        watch.report_running();
         Self(Box::new(watch))
     }
 

@@ -364,5 +364,9 @@ async fn downloads_count_against_their_users_share() {
     ui.follow(&token).await.expect(503);
     ui.get("data", &[("key", "f/b")]).await.expect(200);
     bob.get("data", &[("key", "f/a")]).await.expect(200);
+
+    let top = node.admin(&["cluster", "top", "--duration", "1s"]).await.unwrap();
+    let counts_all = |line: &str| line.split_whitespace().take(2).eq([ACCESS_KEY, "6"]);
+    assert!(top.lines().any(counts_all), "{top}");
     drop(paused);
 }
