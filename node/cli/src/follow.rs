@@ -89,6 +89,11 @@ impl Follower {
         }
     }
 
+    /// Prints a message on a line of its own, above the bar.
+    pub(crate) fn note(&self, message: &str) {
+        self.bar.suspend(|| eprintln!("holdfast: {message}"));
+    }
+
     pub(crate) fn show(&mut self, total: u64, left: u64, line: String) {
         self.bar.set_length(total);
         self.bar.set_position(total.saturating_sub(left));

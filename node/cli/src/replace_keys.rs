@@ -184,6 +184,7 @@ async fn follow(node: &AdminClient, job: &KeyReplacement, file: &Path) -> Result
         }
         if now.phase == "kit" || (now.phase == "done" && !has_kit) {
             store_kit(node, &job.id, file).await?;
+            follower.note("wrote the kit. It holds the old and new keys unencrypted; move it off the nodes");
             has_kit = true;
         }
         if now.phase == "done" {
@@ -211,7 +212,6 @@ async fn store_kit(node: &AdminClient, id: &str, file: &Path) -> Result<(), Admi
     }
     let receipt = kit.receipt.unwrap_or_default();
     retried(async || client.confirm_recovery_kit(receipt.clone()).await).await?;
-    eprintln!("holdfast: wrote the kit. It holds the old and new keys unencrypted; move it off the nodes");
     Ok(())
 }
 
