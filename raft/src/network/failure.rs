@@ -4,7 +4,6 @@
 //! back off. openraft retries its other error kind immediately, in a busy loop.
 
 use std::error::Error as _;
-use std::fmt::Write as _;
 use std::io;
 use std::time::Duration;
 
@@ -67,8 +66,11 @@ fn describe(status: &Status) -> String {
     let mut text = format!("{:?}: {}", status.code(), status.message());
     let mut cause = status.source();
     while let Some(error) = cause {
-        // Writing to a string does not fail.
-        let _ = write!(text, ": {error}");
+        // The transport's layers repeat each other's messages.
+        let part = format!(": {error}");
+        if !text.contains(&part) {
+            text.push_str(&part);
+        }
         cause = error.source();
     }
     text
@@ -82,5 +84,27 @@ pub(crate) async fn within<T>(
     match tokio::time::timeout(limit, call).await {
         Ok(answer) => Ok(answer?.into_inner()),
         Err(_) => Err(CallFailed::Silent(limit)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    fn a_cause_is_named_once() {
+        for (message, expected) in [
+            ("cannot reach a:1", "Unavailable: cannot reach a:1"),
+            (
+                "transport error",
+                "Unavailable: transport error: cannot reach a:1",
+            ),
+        ] {
+            let mut status = Status::unavailable(message);
+            status.set_source(Arc::new(io::Error::other("cannot reach a:1")));
+            assert_eq!(describe(&status), expected);
+        }
     }
 }
