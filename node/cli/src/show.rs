@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use std::io::IsTerminal;
 
 use api_admin::port::{
     Backend, BackendState, ClusterStatus, NodeStatus, ObjectStat, ReplicaState, Role, Settings,
@@ -14,6 +15,9 @@ use crate::table::{bytes, span, table, text};
 
 /// Placeholder for an unknown value.
 pub(crate) const UNKNOWN: &str = "-";
+
+/// On a terminal, a longer value of a setting gets a line for each of its items.
+const LONG_VALUE: usize = 40;
 
 fn clock_offset(millis: i64) -> String {
     let sign = if millis < 0 { '-' } else { '+' };
@@ -182,9 +186,14 @@ pub(crate) fn settings(settings: &Settings) -> String {
 }
 
 pub(crate) fn changes(applied: &SettingsApplied) -> String {
+    // Scripts get one line per change.
+    let is_terminal = std::io::stdout().is_terminal();
     let mut table = table(&["KEY", "BEFORE", "AFTER", "TAKES EFFECT"]);
     for change in &applied.changes {
-        let told = |value: &Option<String>| value.clone().unwrap_or_else(|| UNKNOWN.to_owned());
+        let told = |value: &Option<String>| match value.as_deref().unwrap_or(UNKNOWN) {
+            long if is_terminal && long.len() > LONG_VALUE => long.replace(", ", ",\n "),
+            short => short.to_owned(),
+        };
         let at_restart = applied.at_restart.contains(&change.key);
         table.add_row([
             change.key.clone(),

@@ -125,6 +125,12 @@ fn summary(item: &Section) -> String {
     for key in item.keys {
         match item.values.get(key.name) {
             Some((Value::Sections(items), _)) => keys.push(format!("{}: {} items", key.name, items.len())),
+            Some((Value::Section(section), _)) => {
+                let nested = summary(section);
+                if nested != "{}" {
+                    keys.push(format!("{}: {nested}", key.name));
+                }
+            }
             Some((value, _)) if matters(key, value) => {
                 keys.push(format!("{}: {}", key.name, told(key, value)));
             }

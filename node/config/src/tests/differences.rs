@@ -115,3 +115,18 @@ fn a_file_says_where_the_data_lies_whatever_else_is_wrong_with_it() {
     assert!(found("data_dir: here").unwrap_err().starts_with("data_dir: "));
     assert!(found("a: [").unwrap_err().contains("not valid YAML"));
 }
+
+#[test]
+fn an_added_item_shows_only_the_sections_that_are_set() {
+    let of = |more: &str| {
+        load(&format!("backends: [{{name: a, path: /srv/a}}{more}]"))
+            .unwrap()
+            .config
+            .cluster
+    };
+    let added = |item: &str| of("").changes_to(&of(item)).unwrap().remove(0).after.unwrap();
+    let plain = added(", {name: b, path: /srv/b}");
+    assert!(!plain.contains("price") && !plain.contains("null"), "{plain}");
+    let priced = added(", {name: b, path: /srv/b, price: {storage_gb: 0.5}}");
+    assert!(priced.contains("price: {storage_gb: 0.5}"), "{priced}");
+}
