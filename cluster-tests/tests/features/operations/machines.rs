@@ -7,7 +7,7 @@ use std::process::Command;
 use cluster_tests::machine::{Machine, PATIENCE, grown, grown_with, refusal};
 use cluster_tests::{Client, backend, tools, wait};
 use cluster_tests_kit::process::signal;
-use serde_json::json;
+use serde_json::{Value, json};
 
 pub(crate) const OBJECTS: u8 = 18;
 
@@ -24,6 +24,17 @@ pub(crate) async fn read_all(s3: &Client) {
             "{n}"
         );
     }
+}
+
+/// The moves of the rebalancing runs that this machine has finished.
+fn rebalanced_replicas(machine: &Machine) -> u64 {
+    machine
+        .log()
+        .lines()
+        .filter_map(|line| serde_json::from_str::<Value>(line).ok())
+        .filter(|event| event["message"] == "rebalancing finished")
+        .map(|event| event["replicas"].as_u64().unwrap())
+        .sum()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,13 +64,18 @@ async fn the_first_machine_is_replaced_and_another_is_retired() {
     first.join(&line);
     first.until_status("can survive 1 node failure").await;
     first.until_healthy().await;
-    // Placement is random, so only the total is known.
-    let replicas = [&first, &second, &third].map(|one| backend::attempts(&one.path("var/objects")).len());
-    assert_eq!(
-        replicas.iter().sum::<usize>(),
-        2 * usize::from(OBJECTS),
-        "{replicas:?}"
-    );
+    // Placement is random, so only the total is known. A replacement ends with a rebalance, which status does not
+    // await. Each move leaves its source for garbage.min_age, which is longer than this wait, so no stray file can go.
+    let machines = [&first, &second, &third];
+    wait::until("two files per object, and one per move", PATIENCE, || async {
+        let files = machines.map(|one| backend::attempts(&one.path("var/objects")).len() as u64);
+        let moved: u64 = machines.into_iter().map(rebalanced_replicas).sum();
+        let is_exact = files.iter().sum::<u64>() == 2 * u64::from(OBJECTS) + moved;
+        is_exact
+            .then_some(())
+            .ok_or(format!("{files:?} after {moved} moves"))
+    })
+    .await;
 
     // Deleted parts must not hold the drain up for garbage.min_age. History would keep them from becoming garbage.
     first
