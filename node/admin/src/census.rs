@@ -12,12 +12,15 @@ pub(crate) use raft_machine::census::{Layout, Placement, failures_below};
 use raft_machine::{Fault, ReadTables, StorageFault, queries};
 use raft_types::BackendId;
 use raft_types::records::StorageClass;
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Mutex, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// How long a caller waits for a scan; the scan continues in the background.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// Up to this many placements are not worth a change of threads.
+const FEW_PLACEMENTS: usize = 1_000;
 
 /// The origin of a query, which decides how soon cached results are refreshed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,6 +66,17 @@ impl Census {
             let blobs = totals.blobs.saturating_sub(uploading);
             (blobs > 0).then_some((placement, blobs))
         })
+    }
+
+    /// Runs `work`, which reads every placement. With many buckets or wide codings there are almost as many as blobs,
+    /// so the runtime first moves this thread's other tasks to another one. The simulator has only one thread.
+    pub(crate) fn evaluate<T>(&self, work: impl FnOnce() -> T) -> T {
+        let is_large = self.counts.placements.len() > FEW_PLACEMENTS;
+        if is_large && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
+            tokio::task::block_in_place(work)
+        } else {
+            work()
+        }
     }
 
     /// A shared blob counts towards its warmest class.
@@ -138,4 +152,44 @@ async fn cancellable<T: Send + 'static>(
     let weak = Arc::downgrade(&awaited);
     let done = raft_time::spawn_blocking(move || work(&|| weak.strong_count() > 0)).await;
     done.map_err(|error| StorageFault::new("census", error))?
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_machine::census::Totals;
+    use raft_types::BucketId;
+    use raft_types::records::ClassSet;
+
+    use super::*;
+
+    fn large() -> Census {
+        let mut counts = Counts::default();
+        for bucket in (0..).map(BucketId).take(FEW_PLACEMENTS + 1) {
+            let placement = Placement {
+                bucket,
+                classes: ClassSet::STANDARD,
+                layout: Layout::default(),
+            };
+            counts.placements.insert(placement, Totals::default());
+        }
+        Census {
+            counts: Arc::new(counts),
+            uploading: BTreeMap::new(),
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn evaluating_many_placements_blocks_no_other_task() {
+        let status = tokio::spawn(async {
+            let (sender, receiver) = std::sync::mpsc::channel();
+            let _request = tokio::spawn(async move { sender.send(()) });
+            large().evaluate(|| receiver.recv_timeout(Duration::from_secs(30)))
+        });
+        assert_eq!(status.await.unwrap(), Ok(()));
+    }
+
+    #[tokio::test]
+    async fn a_single_thread_evaluates_many_placements() {
+        assert_eq!(large().evaluate(|| 7), 7);
+    }
 }

@@ -26,7 +26,9 @@ impl AdminService {
                 latest.is_none_or(|(_, row)| row.state != BackendState::Removed)
             });
             summary.name = class.to_string();
-            summary.usage = census.as_ref().map(|census| census.usage(class));
+            summary.usage = census
+                .as_ref()
+                .map(|census| census.evaluate(|| census.usage(class)));
             list.classes.push(summary);
         }
         Ok(list)

@@ -141,6 +141,10 @@ impl<'a> Findings<'a> {
             );
             return Ok(());
         };
+        census.evaluate(|| self.counted_redundancy(census))
+    }
+
+    fn counted_redundancy(&mut self, census: &Census) -> Result<(), Fault> {
         let Facts {
             backends,
             nodes,
