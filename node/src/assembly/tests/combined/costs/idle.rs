@@ -18,7 +18,7 @@ use super::super::sim::{self, Host};
 use super::super::timed::{TIMED, disks};
 use super::super::world::World;
 use super::meter::{BACKEND_CALLS, CURSOR_STEPS, DISK_PROBES, DISK_SYNCS, LOOKUPS, Meter};
-use super::{BODY, Table, at_both_sizes, check, median};
+use super::{BODY, SIZES, Table, at_both_sizes, check, median};
 
 /// Enough for the backups and markers of the last writes.
 const SETTLING_MINUTES: usize = 12;
@@ -82,13 +82,9 @@ fn measure(meter: &Meter, objects: usize) -> (Table, Writes) {
     }
     let before = WRITTEN.take();
     let mut minutes = Vec::new();
-    let mut hour = meter.during(|| minutes.extend((0..60).map(|_| meter.during(pass_minute))));
+    let hour = meter.during(|| minutes.extend((0..60).map(|_| meter.during(pass_minute))));
     let while_idle = WRITTEN.take();
     eprintln!("written while idle with {objects} objects: {while_idle:#?}");
-    // At these sizes, the sample that `replicate` checks every few minutes covers all blobs.
-    // Hourly scans read them all too.
-    hour.remove(LOOKUPS);
-    hour.remove(CURSOR_STEPS);
     let table = Table::from([
         (IDLE_HOUR.to_owned(), hour),
         ("median idle minute".to_owned(), median(&minutes)),
@@ -96,10 +92,31 @@ fn measure(meter: &Meter, objects: usize) -> (Table, Writes) {
     (table, Writes { before, while_idle })
 }
 
+/// Replaces the hour's reads by a part per object and a fixed part, which together pin their total.
+///
+/// The total grows at these sizes, because the bounded sample that `replicate` checks every few minutes covers all blobs.
+fn split_reads(mut tables: [Table; 2]) -> [Table; 2] {
+    let [few, many] = SIZES.map(|objects| objects as u64);
+    let added = many - few;
+    for name in [LOOKUPS, CURSOR_STEPS] {
+        let [small, large] = tables.each_ref().map(|table| table[IDLE_HOUR][name]);
+        let per_object = (large.saturating_sub(small) + added / 2) / added;
+        let per_minute = small.saturating_sub(per_object * few) / 60;
+        for table in &mut tables {
+            let hour = table.get_mut(IDLE_HOUR).unwrap();
+            hour.remove(name);
+            hour.insert(format!("{name} per object"), per_object);
+            hour.insert(format!("other {name} per minute"), per_minute);
+        }
+    }
+    tables
+}
+
 #[test]
 fn slow_an_idle_hour_does_the_expected_work() {
     let runs = at_both_sizes(measure);
-    check("idle.json", runs.each_ref().map(|(table, _)| table.clone()));
+    let tables = runs.each_ref().map(|(table, _)| table.clone());
+    check("idle.json", split_reads(tables));
 
     // These hold whatever `idle.json` says.
     for (table, writes) in runs {
