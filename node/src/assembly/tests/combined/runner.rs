@@ -107,7 +107,7 @@ pub(super) fn run_in_child(history: &History) -> Report {
             message: if has_ended {
                 format!("the process ended with {status}")
             } else {
-                format!("still running after {limit:?} of real time")
+                format!("still running after {limit:?}; on a busy machine, raise HOLDFAST_SIM_LIMIT_SECONDS")
             },
             steps_begun: usize::MAX,
             journal: String::new(),
