@@ -36,9 +36,14 @@ fn ways_to_install() {
 }
 
 #[test]
+fn procedures_of_the_manual() {
+    pytest("procedures_of_the_manual", "test_procedures.py");
+}
+
+#[test]
 fn console_forms_and_sign_on() {
     pytest(
         "console_forms_and_sign_on",
-        &format!("not ({STS_FILES} or test_iam.py or test_installs.py)"),
+        &format!("not ({STS_FILES} or test_iam.py or test_installs.py or test_procedures.py)"),
     );
 }
