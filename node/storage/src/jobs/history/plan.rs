@@ -107,7 +107,7 @@ impl Planner {
             // An unconfirmed disk keeps its turn, because it may turn out to have the space.
             if !self.unconfirmed.contains(&space.backend) {
                 let sizes: Vec<_> = sizes_on(space.backend, served).collect();
-                let Some(more) = self.make_space(space, &sizes, self.headroom(space), demand.fence)? else {
+                let Some(more) = self.for_write_on(space, demand, &sizes)? else {
                     continue;
                 };
                 for (bucket, cut) in more {
@@ -117,6 +117,28 @@ impl Planner {
             missing -= 1;
         }
         Ok(cuts)
+    }
+
+    /// As [`Self::make_space`], within the fence of a demand.
+    ///
+    /// The fence may hide a heavy writer's history, so that other buckets seem to be next. They pay for that only if this
+    /// write itself lacks space. The headroom and the later writes are left to later demands, which reach that history.
+    fn for_write_on(&self, space: &Space, demand: &Demand, sizes: &[u64]) -> Result<Option<Cuts>, Fault> {
+        let headroom = self.headroom(space);
+        let Some(mut cuts) = self.make_space(space, sizes, headroom, demand.fence)? else {
+            return Ok(None);
+        };
+        let is_for_replica = demand.is_waiting || demand.space.bytes > 0;
+        let lacks_space = is_for_replica && space.shortfall(demand.space.bytes) > 0;
+        let writers = &self.eviction.writers;
+        if lacks_space || cuts.keys().all(|bucket| writers.contains(bucket)) {
+            return Ok(Some(cuts));
+        }
+        let applied = self.eviction.view.applied_index();
+        if let Some(unfenced) = self.make_space(space, sizes, headroom, applied)? {
+            cuts.retain(|bucket, _| unfenced.contains_key(bucket));
+        }
+        Ok(Some(cuts))
     }
 
     /// The cuts for those of the files that history can make space for, and for the headroom. `None` if it cannot help

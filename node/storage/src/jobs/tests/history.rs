@@ -426,6 +426,26 @@ async fn headroom_is_freed_early_but_costs_no_later_removal() {
 }
 
 #[tokio::test]
+async fn an_old_demand_takes_another_buckets_history_only_for_its_own_replica() {
+    for (lacking, kept) in [(0, 1), (1_000, 0)] {
+        let world = with_history(Options::default(), 0).await;
+        let bystander = bucket(&world);
+        world.delete("k").await.unwrap();
+        world.delete_bucket().await.unwrap();
+        world.create_bucket().await;
+        set_window(&world, false).await;
+        let writer = bucket(&world);
+        world.put("k", &bytes(1, 200_000)).await.unwrap();
+        demand(&world, writer, lacking);
+        world.delete("k").await.unwrap();
+        leave_free(&world, 0);
+        assert_eq!(step(&world).await.versions, 1);
+        assert_eq!(record(&world, bystander).versions, kept);
+        world.shutdown().await;
+    }
+}
+
+#[tokio::test]
 async fn a_full_metadata_disk_shortens_history() {
     let world = with_history(Options::default(), 3).await;
     let report = |disk_free| {
