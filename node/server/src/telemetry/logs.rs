@@ -164,6 +164,8 @@ fn filter(level: LogLevel) -> Targets {
         .with_target("openraft::raft::raft_inner", LevelFilter::OFF)
         .with_target("openraft::raft::stream_append", LevelFilter::OFF)
         .with_target("openraft::core::heartbeat::worker", LevelFilter::OFF)
+        // It warns of each handshake whose server name is an IP address, which some clients always send.
+        .with_target("rustls::msgs::handshake", ours.min(LevelFilter::ERROR))
         .with_targets(OURS.map(|target| (target, ours)))
         .with_target(node_common::audit::TARGET, Level::INFO)
         .with_target(raft_trace::TARGET, LevelFilter::OFF)
@@ -389,6 +391,7 @@ mod tests {
                 tracing::error!(target: "openraft::raft::stream_append", "theirs");
                 tracing::error!(target: "openraft::core::heartbeat::worker", "theirs");
                 tracing::warn!(target: "rustls", "theirs");
+                tracing::warn!(target: "rustls::msgs::handshake", "theirs");
                 tracing::error!(target: "nodemon", "theirs");
             });
             assert_eq!(text.matches("\"ours\"").count(), ours, "{level:?}");
