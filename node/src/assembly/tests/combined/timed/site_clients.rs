@@ -199,6 +199,14 @@ fn remove_shared_object(world: &mut World, primary: Site, may_overwrite: bool) -
     }
     await_object(world, standby, &target);
     check_history(world);
+    // A noncurrent version is not in the history, so it does not make the window outlast a promotion. Each switch
+    // reads it by its id.
+    if world.timed.sites.has_version(&target, &body) {
+        let suffix = format!("/{key}");
+        let expected = &mut world.timed.sites.removed;
+        expected.retain(|removed| !removed.target.ends_with(&suffix));
+        sim::reach("overwritten version kept at the standby");
+    }
     bucket
 }
 

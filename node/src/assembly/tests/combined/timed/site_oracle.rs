@@ -43,6 +43,15 @@ pub(super) struct Removed {
 }
 
 impl SiteOracle {
+    /// Whether both sites must serve this body under a version id of the target.
+    pub(super) fn has_version(&self, target: &str, body: &[u8]) -> bool {
+        let prefix = format!("{target}?");
+        let expected = Some(digest(body));
+        self.versions
+            .iter()
+            .any(|(version, content)| version.starts_with(&prefix) && *content == expected)
+    }
+
     pub(super) fn record_put(&mut self, target: &str, body: &[u8], response: &Response) {
         if let Some(id) = response.header("x-amz-version-id").filter(|id| *id != "null") {
             let version = format!("{target}?versionId={id}");
