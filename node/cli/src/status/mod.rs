@@ -100,6 +100,12 @@ fn survival(health: &Health) -> String {
     )
 }
 
+/// Whether the remedy is only a command that the message already has.
+fn states_remedy(found: &StatusFinding) -> bool {
+    let command = found.remedy.trim_end_matches('.').strip_prefix("Run ");
+    command.is_some_and(|command| found.what.contains(command))
+}
+
 /// The end of both forms: the notes that are not printed yet, then the problems, on one line each. The short form
 /// adds the remedy below the last problem of each code.
 fn findings(status: &ClusterStatus, assessment: Option<&Assessment>, form: Form) -> String {
@@ -112,7 +118,10 @@ fn findings(status: &ClusterStatus, assessment: Option<&Assessment>, form: Form)
             if found.is_problem() {
                 problems.push(problem(found.node.as_deref(), &text));
                 let next = assessment.findings.get(index + 1);
-                if form == Form::Short && next.is_none_or(|next| next.code != found.code) {
+                if form == Form::Short
+                    && next.is_none_or(|next| next.code != found.code)
+                    && !states_remedy(found)
+                {
                     problems.push(format!("  {}", found.remedy));
                 }
             } else if let Some(node) = &found.node {
@@ -216,6 +225,13 @@ mod tests {
         let lines = "! cluster: late [clock-skew]\n".repeat(2);
         assert!(report.text(true).ends_with(&format!("{lines}  {remedy}")));
         assert!(report.text(false).ends_with(lines.trim_end()));
+    }
+
+    #[test]
+    fn a_command_in_the_message_is_not_repeated() {
+        let command = "`holdfast admin backups recovery-kit FILE`";
+        let report = three_nodes(vec![finding(Code::KitOutdated, format!("use {command}"))]);
+        assert!(report.text(true).ends_with("[kit-outdated]"));
     }
 
     #[test]

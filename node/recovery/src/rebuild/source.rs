@@ -11,7 +11,7 @@ use node_backend::{
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::open;
 use node_cluster::body_memory;
-use node_config::{BackendSettings, Config};
+use node_config::{BackendSettings, Config, NO_NODE};
 use node_server::lifecycle::chain;
 use raft::memory::MemoryLimit;
 use raft_time::ExponentialBackoff;
@@ -59,6 +59,7 @@ impl Source {
         let mut source = Self::identify(backend, open::kind(&settings.kind), settings.prefix()).await;
         if let Err(RebuildError::Backend { why, .. }) = &mut source
             && let Some(node) = settings.node().filter(|node| **node != access.own)
+            && node.as_str() != NO_NODE
         {
             *why = format!("{why} (to serve its disk, {node} must run with its metadata moved aside)");
         }

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use node_cluster::attachment::access::BackendAccess;
+use node_common::human::counted;
 use node_config::Config;
 use node_recovery::rebuild::keys_of;
 use node_recovery::rebuild::source::Source;
@@ -74,11 +75,13 @@ pub(super) async fn export(config: &Config, divergence: &Divergence, folder: &Pa
     // The caller may discard the originals next.
     rustix::fs::syncfs(&index)?;
     eprintln!(
-        "holdfast: exported {exported} versions to {}; {INDEX} lists them with their metadata",
+        "holdfast: exported {} to {}; {INDEX} lists each with its metadata",
+        counted(exported, "version"),
         folder.display()
     );
     if failed > 0 {
-        return Err(format!("{failed} versions could not be exported, and nothing was discarded").into());
+        let versions = counted(failed, "version");
+        return Err(format!("{versions} could not be exported, and nothing was discarded").into());
     }
     Ok(())
 }
