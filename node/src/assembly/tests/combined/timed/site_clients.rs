@@ -52,7 +52,11 @@ fn destroy(world: &mut World, site: Site, version: &str) {
 /// Overwrites the key first, so that its current version is known.
 fn prune_version(world: &mut World, site: Site) -> Option<()> {
     let version = world.rng.choice(world.timed.sites.versions.keys())?.clone();
-    put(world, site, version.split_once('?')?.0);
+    let target = version.split_once('?')?.0;
+    if world.timed.sites.tagged.as_deref() == Some(target) {
+        return None;
+    }
+    put(world, site, target);
     destroy(world, site, &version);
     Some(())
 }

@@ -25,6 +25,8 @@ pub(super) struct SiteOracle {
     pub(super) buckets: Vec<String>,
     /// By request target with a version id; `None` after a removal.
     pub(super) versions: BTreeMap<String, Content>,
+    /// The target whose tags a running rehearsal will check. Clients leave it alone, because an overwrite drops them.
+    pub(super) tagged: Option<String>,
     /// The users whose keys must work.
     pub(super) users: Vec<User>,
     pub(super) removed: Vec<Removed>,

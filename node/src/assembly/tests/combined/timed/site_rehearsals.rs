@@ -43,6 +43,7 @@ fn test_and_discard(world: &mut World, leave: fn(&mut World), rejoin: fn(&mut Wo
         put(world, First, target);
     }
     world.timed.oracle.set(added, None);
+    world.timed.sites.tagged = Some(tagged.clone());
     let tagging = format!("{tagged}?tagging");
     First.insist(world, &format!("PUT {tagging}"), &tags("production"));
     await_site(world, Second);
@@ -75,6 +76,7 @@ fn test_and_discard(world: &mut World, leave: fn(&mut World), rejoin: fn(&mut Wo
             fail(world, 1, "a rehearsal changes production's tags", &detail);
         }
     }
+    world.timed.sites.tagged = None;
     First.require(world, "site status");
     check_history(world);
     Some(())
