@@ -1,4 +1,4 @@
-//! Damaged bytes that stay unnoticed while another fault comes and goes.
+//! Damaged bytes, which clients meet, or which stay unnoticed while another fault comes and goes.
 
 use std::time::Duration;
 
@@ -7,18 +7,21 @@ use raft_machine::queries;
 use raft_types::BlobId;
 use raft_types::records::ReplicaState;
 
+use super::super::sim;
 use super::super::world::World;
-use super::faults::{end_faults, interrupt_for};
+use super::faults::{await_calm, interrupt_for};
 use super::requests::{PATIENCE, admin, fail, read, retry, write};
 use super::worlds::BULK;
 
 const LENGTH: usize = 70_000;
+/// Enough that one of them probably picks the damaged replica.
+const READS: usize = 6;
 
 /// Damages one of two replicas. The scrub must find it before the action ends, because until then status cannot be true.
 pub(super) fn corrupt_replica(world: &mut World) -> Option<()> {
     let shape = world.timed.shape;
     (shape.is_roomy() && shape.factor() > 1).then_some(())?;
-    end_faults(world);
+    await_calm(world);
     let target = format!("/{BULK}/damaged");
     let body = node_storage::testing::bytes(world.rng.u64(..), LENGTH);
     let before = Rows::read(&world.node().view()).unwrap().blobs;
@@ -34,6 +37,13 @@ pub(super) fn corrupt_replica(world: &mut World) -> Option<()> {
     let position = world.rng.usize(..LENGTH);
     world.note(&format!("damage byte {position} of {blob:?} on store {store}"));
     world.timed.stores[store].damage(world, blob, position);
+    sim::reach("replica damaged");
+    // The other replica is intact, so nothing excuses a failed read.
+    if position.is_multiple_of(2) {
+        for _ in 0..READS {
+            read(world, 1, &target);
+        }
+    }
 
     let minutes = world.rng.u64(..120);
     interrupt_for(world, Duration::from_mins(minutes));

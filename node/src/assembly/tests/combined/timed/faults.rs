@@ -162,6 +162,14 @@ pub(super) fn end_faults(world: &mut World) -> Option<()> {
     Some(())
 }
 
+/// Ends all faults, and waits until no fault or event excuses a failure.
+pub(super) fn await_calm(world: &mut World) {
+    end_faults(world);
+    while excuses::disturbance(world, sim::now()).is_some() {
+        sim::sleep(SECOND);
+    }
+}
+
 /// Waits until the nodes without a fault serve, if they are a quorum.
 pub(super) fn await_service(world: &mut World) {
     let nodes = sound_nodes(world);

@@ -142,6 +142,7 @@ pub(super) const REACHABLE: &[&str] = &[
     "race without faults",
     "message lost",
     "disk access failed",
+    "replica damaged",
     "provider's response lost",
     "provider's body cut",
     "kill at a failpoint",

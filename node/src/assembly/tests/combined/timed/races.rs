@@ -12,11 +12,11 @@ use super::super::node::{Response, elements};
 use super::super::sim;
 use super::super::world::World;
 use super::failpoints::kill_trapped;
-use super::faults::end_faults;
+use super::faults::await_calm;
 use super::requests::{PATIENCE, Pending, any_node, fail, retry};
 use super::time::after;
 use super::worlds::BULK;
-use super::{MIB, SECOND, excuses};
+use super::{MIB, excuses};
 
 const KEYS: [&str; 3] = ["raced0", "raced1", "raced2"];
 const CLIENTS: usize = 4;
@@ -227,12 +227,9 @@ fn check_history(world: &mut World) {
     sim::reach("linearizability checked");
 }
 
-/// Waits until no fault or event excuses a failure, which few other actions take long enough for.
+/// Few other races are far enough from a fault to have no excuse.
 pub(super) fn race_without_faults(world: &mut World) -> Option<()> {
-    end_faults(world);
-    while excuses::disturbance(world, sim::now()).is_some() {
-        sim::sleep(SECOND);
-    }
+    await_calm(world);
     read_all(world, 1);
     run(world, |_| {});
     sim::reach("race without faults");
