@@ -9,7 +9,7 @@ use raft_types::records::ReplicaState;
 
 use super::super::sim;
 use super::super::world::World;
-use super::faults::{await_calm, interrupt_for};
+use super::faults::{await_calm, can_write, interrupt_for};
 use super::requests::{PATIENCE, admin, fail, read, retry, write};
 use super::worlds::BULK;
 
@@ -20,8 +20,10 @@ const READS: usize = 6;
 /// Damages one of two replicas. The scrub must find it before the action ends, because until then status cannot be true.
 pub(super) fn corrupt_replica(world: &mut World) -> Option<()> {
     let shape = world.timed.shape;
-    (shape.is_roomy() && shape.factor() > 1).then_some(())?;
+    // The scrub would spend a budget.
+    (!shape.has_budget && shape.factor() > 1).then_some(())?;
     await_calm(world);
+    can_write(world).then_some(())?;
     let target = format!("/{BULK}/damaged");
     let body = node_storage::testing::bytes(world.rng.u64(..), LENGTH);
     let before = Rows::read(&world.node().view()).unwrap().blobs;
@@ -56,7 +58,6 @@ pub(super) fn corrupt_replica(world: &mut World) -> Option<()> {
             &format!("{blob:?}: {found:?}"),
         );
     }
-    read(world, 1, &target);
     let is_detected = |world: &mut World| {
         admin(world, "jobs run scrub").ok()?;
         holders(world, blob).damaged.is_empty().then_some(())
@@ -69,6 +70,7 @@ pub(super) fn corrupt_replica(world: &mut World) -> Option<()> {
             &format!("{blob:?}: {found:?}"),
         );
     }
+    read(world, 1, &target);
     Some(())
 }
 

@@ -103,7 +103,7 @@ pub(super) const NOISY_ACTIONS: &[Action] = actions! {
     3 faults::make_links_lossy,
     3 faults::lose_replies,
     5 faults::make_backend_flaky,
-    3 corruption::corrupt_replica,
+    5 corruption::corrupt_replica,
 };
 
 /// Further actions of the noisy worlds with a second site.
