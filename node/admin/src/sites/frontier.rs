@@ -55,7 +55,11 @@ pub(super) fn read(view: &View, id: BucketId, bucket: BucketName, now: MillisUtc
     let Some(last) = last_comparison(view, id)?.filter(|last| last.failure().is_none()) else {
         return Ok(frontier);
     };
-    frontier.compared_from = last.start_index.map(|index| VersionId {
+    // A standby below level 9 records no purge, so a comparison from that time proves nothing.
+    let Some(index) = last.start_index else {
+        return Ok(frontier);
+    };
+    frontier.compared_from = Some(VersionId {
         index,
         ..frontier.read_at
     });

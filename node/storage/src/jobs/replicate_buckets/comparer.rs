@@ -37,8 +37,11 @@ async fn turn(shared: &Shared, bucket: BucketId, has_failed: bool) -> Result<(),
     let before = Stored::read(&view, bucket)?;
     let request = wake_count(&view, bucket)?;
     let now = shared.metadata.agreed_now().0;
-    let is_due = last_comparison(&view, bucket)?
-        .is_none_or(|last| last.request < request || now.abs_diff(last.finished) > INTERVAL_MS);
+    let start_index = (site.is_covered() && pair::accepts_level_9(&view)?).then(|| view.applied_index());
+    let is_due = last_comparison(&view, bucket)?.is_none_or(|last| {
+        let precedes_upgrade = start_index.is_some() && last.start_index.is_none();
+        precedes_upgrade || last.request < request || now.abs_diff(last.finished) > INTERVAL_MS
+    });
     let answered = before.last.as_ref().map_or(0, |last| last.request);
     let is_wanted = has_peer(&site) || (answered < request && !replication::is_comparing(&view, &site)?);
     let has_work = is_wanted && !before.follows(&site) && (is_due || has_failed || site.is_standby());
@@ -57,7 +60,7 @@ async fn turn(shared: &Shared, bucket: BucketId, has_failed: bool) -> Result<(),
             ..Stored::default()
         };
     } else if is_due && link.site.compared.as_ref() == Some(&link.goal) {
-        advance(shared, &link, &mut stored, request).await?;
+        advance(shared, &link, &mut stored, request, start_index).await?;
     }
     if stored != before {
         link.execute(stored.replacing(bucket, &before)).await?;
@@ -67,14 +70,15 @@ async fn turn(shared: &Shared, bucket: BucketId, has_failed: bool) -> Result<(),
 }
 
 /// Compares up to the next checkpoint whose key fits into the row.
-async fn advance(shared: &Shared, link: &Link, stored: &mut Stored, request: u64) -> Result<(), Error> {
+async fn advance(
+    shared: &Shared,
+    link: &Link,
+    stored: &mut Stored,
+    request: u64,
+    start_index: Option<u64>,
+) -> Result<(), Error> {
     let goal = goal_digest(&link.goal, link.period());
     stored.running.take_if(|running| running.goal != goal);
-    let start_index = {
-        let view = shared.metadata.local();
-        let is_stored = link.site.is_covered() && queries::has_feature(&view, Feature::OrderedRemovals)?;
-        is_stored.then(|| view.applied_index())
-    };
     loop {
         let running = stored.running.get_or_insert_with(|| Comparison {
             goal: goal.clone(),

@@ -207,6 +207,26 @@ async fn a_standby_with_its_own_versions_claims_nothing() {
 }
 
 #[tokio::test]
+async fn a_comparison_from_below_level_9_supports_no_claim() {
+    let both = Box::pin(Lagging::new()).await;
+    both.mark_head(Progress::Sent("null".to_owned())).await;
+    let row = JobRow::Comparisons(both.bucket);
+    let mut stored = job_rows::record(&both.view(), row).unwrap().cursor.to_vec();
+    // The start index takes the last three bytes.
+    stored.truncate(stored.len() - 3);
+    stored[1] -= 3;
+    let store = job_rows::replace(&both.view(), row, stored).unwrap();
+    both.a.done(store).await;
+    both.refresh().await;
+    assert_eq!(both.claim(), None);
+
+    both.finish_comparison(0).await;
+    both.refresh().await;
+    assert!(both.claim().is_some());
+    shut_down([both.a, both.b]).await;
+}
+
+#[tokio::test]
 async fn a_purge_withholds_the_claim_until_the_next_comparison() {
     let both = Box::pin(Lagging::new()).await;
     both.b.join(&both.a, PairState::Primary).await;

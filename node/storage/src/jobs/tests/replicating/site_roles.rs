@@ -120,6 +120,23 @@ async fn the_history_job_ends_the_pairs_window_at_a_primary() {
 }
 
 #[tokio::test]
+async fn a_bucket_is_compared_again_once_the_standby_has_level_9() {
+    let source = Box::pin(primary()).await;
+    let last = || last_comparison(&source.world.metadata.local(), source.bucket).unwrap();
+    let job = source.start();
+    until_compared(&source).await;
+    assert_eq!(last().unwrap().start_index, None);
+
+    let standby = stored_pair(&source).peer.unwrap().cluster;
+    put_row(&source, pair::level_9_row(standby)).await;
+    until("a comparison with a start index", || async {
+        last().unwrap().start_index.map(drop).ok_or_else(String::new)
+    })
+    .await;
+    job.stop().await;
+}
+
+#[tokio::test]
 async fn an_idle_bucket_sends_no_request_until_it_is_woken() {
     let source = Box::pin(primary()).await;
     put_row(
