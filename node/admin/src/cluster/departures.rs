@@ -208,7 +208,7 @@ impl AdminService {
         .await
     }
 
-    pub(super) async fn add_progress(
+    pub(crate) async fn add_progress(
         &self,
         id: BackendId,
         row: &BackendRecord,
@@ -219,6 +219,11 @@ impl AdminService {
             .into_iter()
             .find(|drain| drain.backend == row.name.as_str())
         else {
+            // The leader has yet to start the drain of a lost disk.
+            let left = queries::backend_counters(&self.metadata.local(), id).map_err(fault)?;
+            progress.bytes += left.stored_bytes;
+            progress.bytes_left += left.stored_bytes;
+            progress.replicas_left += left.replicas;
             return Ok(());
         };
         let garbage =

@@ -1,6 +1,7 @@
 //! Backend lifecycle: attach, drain, cancel, remove and abandon.
 
 use api_admin::port::{Admin, BackendAction, ChangeBackend, Drain, Error, ListLosses};
+use api_admin::proto::Retirement;
 use api_s3::port::WriteConditions;
 use node_backend::fault::{Fault, When};
 use node_backend::{Backend, ErrorKind, KeyPrefix, ListRequest, Listing, Operation};
@@ -108,6 +109,21 @@ async fn lost(world: &World, without: Option<&str>) -> Vec<String> {
     };
     let page = admin_service(world).losses(request).await.unwrap();
     page.losses.into_iter().map(|loss| loss.key).collect()
+}
+
+#[tokio::test]
+async fn all_replicas_are_left_before_the_drain_starts() {
+    let world = world().await;
+    let id = world.backends[0].id;
+    let row = queries::backend(&world.metadata.local(), id).unwrap().unwrap();
+    let mut progress = Retirement::default();
+    admin_service(&world)
+        .add_progress(id, &row, &mut progress)
+        .await
+        .unwrap();
+    assert_eq!(progress.replicas_left, 2);
+    assert!(progress.bytes_left >= 200, "{progress:?}");
+    world.finish().await;
 }
 
 #[tokio::test]
