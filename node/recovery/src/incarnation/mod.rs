@@ -369,10 +369,12 @@ mod tests {
     #[test]
     fn root_keeps_out_of_a_directory_below_the_folder_of_another_user() {
         let folder = tempfile::tempdir().unwrap();
-        if rustix::process::geteuid().is_root() {
-            require_roots_own(folder.path()).unwrap();
-            std::os::unix::fs::chown(folder.path(), Some(1), None).unwrap();
+        require_roots_own(folder.path()).unwrap();
+        // Only root is ever refused.
+        if !rustix::process::geteuid().is_root() {
+            return;
         }
+        std::os::unix::fs::chown(folder.path(), Some(1), None).unwrap();
         let refused = require_roots_own(&folder.path().join("metadata"));
         assert!(matches!(refused, Err(NewLifeError::OtherOwner { path, .. }) if path == folder.path()));
     }

@@ -3,6 +3,15 @@
 use super::*;
 use crate::http::Drained;
 
+/// Some kernels allow filters on TCP sockets only with privileges.
+fn may_filter_sockets() -> bool {
+    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let accept_all = socket2::SockFilter::new(0x06, 0, 0, u32::MAX);
+    socket2::SockRef::from(&listener)
+        .attach_filter(&[accept_all])
+        .is_ok()
+}
+
 #[tokio::test]
 async fn draining_finishes_running_requests_and_accepts_nothing_more() {
     let running = start(LONG_TIMEOUTS);
@@ -14,7 +23,12 @@ async fn draining_finishes_running_requests_and_accepts_nothing_more() {
 
     let draining = tokio::spawn(running.server.drain(SOON));
     assert!(idle.end().await.is_empty(), "idle connections are closed at once");
-    // The listener stopped accepting before the idle connection was closed.
+    // Without a filter, the listener stays open for the handshake grace period, and must serve what arrives in it.
+    if !may_filter_sockets()
+        && let Ok(late) = TcpStream::connect(running.address).await
+    {
+        assert_eq!(Raw(late).get("/").await.status(), 200);
+    }
     assert!(TcpStream::connect(running.address).await.is_err());
     assert!(!draining.is_finished());
     running.surface.release.add_permits(1);
