@@ -59,6 +59,42 @@ pub(super) async fn store(service: &AdminService, pair: &mut PairRecord) -> Resu
     Ok(())
 }
 
+/// Stores a step of pairing, which turned the row `before` into `pair`.
+///
+/// The leader of a paired site follows the other site's role at any time. Pairing such a site again neither changes
+/// its role nor depends on it, so a newer role is kept, in `before` too. Any other change since `before` fails.
+pub(super) async fn store_link(
+    service: &AdminService,
+    before: Option<&mut PairRecord>,
+    pair: &mut PairRecord,
+) -> Result<(), Error> {
+    let Some(before) = before.filter(|before| before.peer.is_some()) else {
+        return store(service, pair).boxed().await;
+    };
+    loop {
+        let why = match store(service, pair).boxed().await {
+            Err(Error::Changed(why)) => why,
+            result => return result,
+        };
+        let has_only_new_role = |stored: &PairRecord| {
+            stored.revision != before.revision && with_role_of(before, stored) == *stored
+        };
+        let stored = read(service).await?.filter(has_only_new_role);
+        *before = stored.ok_or(Error::Changed(why))?;
+        *pair = with_role_of(pair, before);
+    }
+}
+
+fn with_role_of(pair: &PairRecord, stored: &PairRecord) -> PairRecord {
+    PairRecord {
+        revision: stored.revision,
+        state: stored.state,
+        period: stored.period,
+        drain_until: stored.drain_until,
+        ..pair.clone()
+    }
+}
+
 /// Sends no request.
 pub(super) async fn connect(service: &AdminService) -> Result<(PairRecord, Channel), Error> {
     let unpaired = || refused("this site is not paired; see `holdfast admin site pair --help`");

@@ -26,7 +26,8 @@ const MAX_AUTHORITIES: usize = 16 << 10;
 const CONVERT: &str = "convert";
 
 pub(super) async fn invite(service: &AdminService, request: &SitePairing) -> Result<SiteInvitation, Error> {
-    let (mut pair, token) = prepare(service, request).await?;
+    let mut before = control::read(service).await?;
+    let (mut pair, token) = prepare(service, before.clone(), request).await?;
     let expires = SystemClock.now().plus_millis(HOUR_MS);
     pair.keys.retain(|key| key.expires.is_none());
     pair.keys.push(AccessKeyRecord {
@@ -34,7 +35,7 @@ pub(super) async fn invite(service: &AdminService, request: &SitePairing) -> Res
         description: if request.convert { CONVERT } else { "" }.to_owned(),
         ..sealed(service, &token)?
     });
-    control::store(service, &mut pair).await?;
+    control::store_link(service, before.as_mut(), &mut pair).await?;
     let mut invitation = SiteInvitation::default();
     invitation.token = BASE64_URL_SAFE_NO_PAD.encode(token.encode());
     invitation.expires_ms = expires.0;
@@ -49,8 +50,8 @@ pub(super) async fn pair(
     let bytes = BASE64_URL_SAFE_NO_PAD.decode(request.token.trim()).ok();
     let token = bytes.and_then(|bytes| SiteToken::decode(bytes.into()).ok());
     let token = token.ok_or_else(|| refused("the token is malformed; copy all that `site invite` prints"))?;
-    let before = control::read(service).await?;
-    let (mut pair, caller) = prepare(service, request).await?;
+    let mut before = control::read(service).await?;
+    let (mut pair, caller) = prepare(service, before.clone(), request).await?;
     check_peer(service, &pair, &token.address)?;
     let invitation = sealed(service, &token)?;
     let channel = Channel::open(service, &token.address, &invitation)
@@ -87,7 +88,7 @@ pub(super) async fn pair(
         return Ok(preview);
     }
     audit!(WARN, "admin.site", %admin, endpoint = %node_common::url_origin(&preview.other_endpoint), "admin is pairing this site");
-    control::store(service, &mut pair).await?;
+    control::store_link(service, before.as_mut(), &mut pair).await?;
     // A site without a pair has no period, and its clients could write.
     if other.period == 0 {
         demotion::forget_comparisons(service).boxed().await?;
@@ -131,10 +132,11 @@ pub(super) async fn accept(
         if converts && pair.peer.is_none() {
             catalog::rejoin(service, &pair, join.offer).boxed().await?;
         }
+        let mut before = pair.clone();
         pair.peer = Some(join.caller.address);
         pair.keys = vec![key];
         pair.excluded = join.excluded;
-        control::store(service, &mut pair).await?;
+        control::store_link(service, Some(&mut before), &mut pair).await?;
     }
     Ok(users)
 }
@@ -161,9 +163,12 @@ pub(super) async fn own_authorities(service: &AdminService) -> String {
     read.await.ok().flatten().unwrap_or_default()
 }
 
-/// The present or a new row, and this site's address with a new key.
-async fn prepare(service: &AdminService, request: &SitePairing) -> Result<(PairRecord, SiteToken), Error> {
-    let stored = control::read(service).await?;
+/// The stored or a new row, and this site's address with a new key.
+async fn prepare(
+    service: &AdminService,
+    stored: Option<PairRecord>,
+    request: &SitePairing,
+) -> Result<(PairRecord, SiteToken), Error> {
     require(&service.metadata.local(), Feature::SitePairs)?;
     service.check_unfenced()?;
     if stored.is_none() {

@@ -23,6 +23,36 @@ async fn former_replicas_are_converted() {
 }
 
 #[tokio::test]
+async fn pairing_again_keeps_a_newer_role_and_yields_to_a_newer_key() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    let with_key = |pair: &PairRecord, id| PairRecord {
+        keys: vec![a.key(id)],
+        ..pair.clone()
+    };
+    let mut before = a.pair();
+    let mut fenced = PairRecord {
+        state: PairState::Fenced,
+        period: 3,
+        ..a.pair()
+    };
+    control::store(&a.service, &mut fenced).await.unwrap();
+
+    let mut first = with_key(&before, "first");
+    control::store_link(&a.service, Some(&mut before), &mut first)
+        .await
+        .unwrap();
+    assert_eq!((a.pair().state, a.pair().period), (PairState::Fenced, 3));
+    assert_eq!(a.pair().keys[0].id, "first");
+    assert_eq!(before, fenced, "a failed pairing returns to this row");
+
+    let mut second = with_key(&before, "second");
+    let late = control::store_link(&a.service, Some(&mut before), &mut second).await;
+    assert!(matches!(late, Err(Error::Changed(_))), "{late:?}");
+    assert_eq!(a.pair(), first);
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
 async fn an_offer_is_refused_for_clashes_and_own_buckets() {
     let file = format!("{ANN}buckets: [{{name: declared}}]");
     let a = Box::pin(Node::new(1, &file)).await;
