@@ -85,11 +85,10 @@ impl Findings<'_> {
                 let counters = row
                     .map(|(id, _)| queries::backend_counters(self.view, *id))
                     .transpose()?;
-                let what = format!(
-                    "disk {name} is being replaced by {successor}, with {} replicas left. If some have no other copy, \
-                     mount the old disk and rejoin its machine or, if it is gone for good, run `holdfast admin \
-                     backends remove {name} --accept-loss`",
-                    counters.unwrap_or_default().replicas
+                let what = replacement_text(
+                    name.as_str(),
+                    successor.as_str(),
+                    counters.unwrap_or_default().replicas,
                 );
                 self.add_about(Code::DiskReplacing, name.as_str(), what);
             } else if let Some(owner) = backend.node()
@@ -182,5 +181,27 @@ impl Findings<'_> {
             }
         }
         Ok(())
+    }
+}
+
+fn replacement_text(disk: &str, successor: &str, replicas: u64) -> String {
+    let progress = format!("disk {disk} is being replaced by {successor}, with {replicas} replicas left");
+    if replicas == 0 {
+        return progress;
+    }
+    format!(
+        "{progress}. If some have no other copy, mount the old disk and rejoin its machine or, if it is gone for \
+         good, run `holdfast admin backends remove {disk} --accept-loss`"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_emptied_disk_has_no_loss_to_accept() {
+        assert!(replacement_text("old", "new", 2).contains("backends remove old --accept-loss"));
+        assert!(!replacement_text("old", "new", 0).contains("--accept-loss"));
     }
 }
