@@ -135,7 +135,7 @@ impl Credentials {
         let until = bears(&chain, &files.name).map_err(own)?;
         trust
             .judge(&chain, now)
-            .map_err(|error| own(judgement(&error, &files.ca_file)))?;
+            .map_err(|error| own(explain_node_certificate(&error, files)))?;
         let expiry = Expiry {
             own: until,
             authority: trust.until,
@@ -262,7 +262,9 @@ pub fn judgement(error: &Error, authorities: &Path) -> String {
         return error.to_string();
     };
     match error {
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired".to_owned(),
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
+            "it has expired; replace it".to_owned()
+        }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "it is not valid yet; check this machine's clock".to_owned()
         }
@@ -276,6 +278,21 @@ pub fn judgement(error: &Error, authorities: &Path) -> String {
             format!("a peer certificate must include the DNS name {PEER_HOST}")
         }
         other => other.to_string(),
+    }
+}
+
+/// A node cannot renew an expired certificate by itself, because its peers refuse the connection.
+fn explain_node_certificate(error: &Error, files: &PeerFiles) -> String {
+    let cause = judgement(error, &files.ca_file);
+    match error {
+        Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
+            format!(
+                "{cause}. In a cluster from `holdfast init`, run `holdfast admin cluster nodes invite --replace {}` on \
+             another node, and join again",
+                files.name
+            )
+        }
+        _ => cause,
     }
 }
 

@@ -72,7 +72,7 @@ fn valid_until(chain: &[CertificateDer<'_>]) -> Result<u64, String> {
         return Err("it is not valid yet; check this machine's clock".to_owned());
     }
     if now > until {
-        return Err("it has expired".to_owned());
+        return Err("it has expired; replace it".to_owned());
     }
     Ok(until)
 }

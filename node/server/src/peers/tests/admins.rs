@@ -125,7 +125,10 @@ fn files_that_are_no_admins_are_refused_before_anybody_is_asked() {
             ca.peer("node-2"),
             "expected an admin certificate, but got the certificate of node node-2",
         ),
-        (ca.issue(&admin("ann"), days(-9, -1)), "it has expired"),
+        (
+            ca.issue(&admin("ann"), days(-9, -1)),
+            "it has expired; replace it",
+        ),
         (other.issue(&admin("ann"), days(-1, 9)), "not issued by any CA in"),
     ] {
         let (_kept, files) = files(&issued, &ca);

@@ -16,7 +16,11 @@ fn each_certificate_that_peers_would_refuse_is_refused_before_it_is_shown() {
     let (ca, other) = (Ca::new(), Ca::new());
     let admin = Subject::Admin("ann".parse().unwrap());
     let cases: [(Issued, &str); 10] = [
-        (ca.issue(&peer("node-2"), days(-9, -1)), "it has expired"),
+        (
+            ca.issue(&peer("node-2"), days(-9, -1)),
+            "it has expired; replace it. In a cluster from `holdfast init`, run `holdfast admin cluster nodes invite \
+             --replace node-2`",
+        ),
         (ca.issue(&peer("node-2"), days(1, 9)), "it is not valid yet"),
         (other.peer("node-2"), "not issued by any CA in"),
         (
