@@ -18,7 +18,8 @@ const AFTER_START: Duration = Duration::from_mins(4);
 const CPU_WINDOW: Duration = Duration::from_secs(20);
 /// Nodes that use less of a core have finished their background work.
 const SETTLED_PERCENT: f64 = 8.0;
-const SETTLE_LIMIT: Duration = Duration::from_mins(20);
+/// A rebalance follows a change of disks, and takes about 20 minutes for a million objects.
+const SETTLE_LIMIT: Duration = Duration::from_mins(60);
 /// The exit code of `timeout` if its command has run for the whole time.
 const TIMED_OUT: i32 = 124;
 
@@ -60,7 +61,7 @@ fn cpu_percent(cluster: &InitCluster) -> f64 {
     100.0 * clock.elapsed_seconds() / CPU_WINDOW.as_secs_f64() / cluster.nodes.len() as f64
 }
 
-/// Waits until cleanup and compaction have ended.
+/// Waits until rebalancing, cleanup and compaction have ended.
 pub(super) fn settle(cluster: &InitCluster) -> Result<(), SuiteError> {
     let is_settled = || (cpu_percent(cluster) < SETTLED_PERCENT).then_some(());
     wait::blocking(SETTLE_LIMIT, Duration::ZERO, is_settled)
