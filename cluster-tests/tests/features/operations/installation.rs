@@ -277,11 +277,19 @@ async fn old_backups_expire_and_an_idle_node_writes_none() {
     machine.configure("restore_window: 24h", "restore_window: 0s");
     machine.serve();
     let names = || machine.backups();
-    wait::until_true("a snapshot", PATIENCE, || !names().is_empty()).await;
-    let first = names();
-    machine.admin("jobs pause scrub").expect(0);
+    // The head file is rewritten under the same name.
+    let expiring = || {
+        let mut files = names();
+        files.retain(|file| file.extension().is_some_and(|kind| kind != "head"));
+        files
+    };
+    wait::until_true("a snapshot", PATIENCE, || !expiring().is_empty()).await;
+    let first = expiring();
+    // Pruning follows a snapshot. The expiry clock may not have reached that snapshot yet, so one change is too few.
+    let mut changes = ["jobs pause scrub", "jobs resume scrub"].into_iter().cycle();
     wait::until_true("its replacement", PATIENCE, || {
-        let now = names();
+        machine.admin(changes.next().unwrap()).expect(0);
+        let now = expiring();
         !now.is_empty() && first.iter().all(|name| !now.contains(name))
     })
     .await;
