@@ -26,7 +26,7 @@
 //! ```text
 //!   replica writer / reader, jobs               (crate `node-storage`)
 //!        │ dyn Backend
-//!   guard → breaker → backoff → observe → timeout → limit → (fault) → fs | memory | s3
+//!   guard → breaker → backoff → limit → observe → timeout → (fault) → fs | memory | s3
 //! ```
 //! A decorator holds its inner backend by value (`Limit<FsBackend>`) or shared (`Limit<Arc<dyn Backend>>`):
 //! `Arc<dyn Backend>` also implements [`Backend`].
