@@ -233,6 +233,23 @@ async fn an_unreadable_pack_is_not_taken_for_empty() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_delete_clears_a_slot_that_was_briefly_unreadable() {
+    let Some(fixture) = Fixture::start("a_delete_clears_a_slot_that_was_briefly_unreadable").await else {
+        return;
+    };
+    fixture.put(0..4).await;
+    // The first blocks of the table fail, and the records do not.
+    let fault = Fault::new(OpClass::Read, PACKS, Effect::Fail(FaultError::Io));
+    let fault = fixture.disk.inject(fault.times(8)).unwrap();
+    assert_eq!(fixture.try_all(&Method::DELETE, 0..1).await, [0]);
+    wait::until_true("a delete that reads the table", PATIENCE, || {
+        fixture.fired(fault) == 8
+    })
+    .await;
+    fixture.assert_intact(1..4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn packed_deletes_free_space_on_a_full_disk() {
     let Some(fixture) = Fixture::start("packed_deletes_free_space_on_a_full_disk").await else {
         return;

@@ -62,11 +62,15 @@ fn delete_from(tree: &Tree, path: &str, wanted: &[(usize, Address)]) -> Result<V
     let (mut deleted, mut kept): (Vec<Header>, Vec<Header>) =
         table.headers.iter().copied().partition(is_wanted);
     // A stale slot would be listed again once the records in its place are gone.
-    let cleared = [deleted.as_slice(), table.stale.as_slice()].concat();
+    let mut cleared = [deleted.as_slice(), table.stale.as_slice()].concat();
     if kept.is_empty() || deleted.len() < indexes.len() {
         for header in pack.unindexed(&table)? {
             if is_wanted(&header) {
                 deleted.push(header);
+                // After a transient read error the slot still exists, and would go on listing the erased record.
+                if table.has_bad_block && has_slot(&pack, &header) {
+                    cleared.push(header);
+                }
             } else {
                 kept.push(header);
             }
@@ -82,6 +86,11 @@ fn delete_from(tree: &Tree, path: &str, wanted: &[(usize, Address)]) -> Result<V
         return Err(failure);
     }
     Ok(deleted.iter().filter_map(index_of).collect())
+}
+
+fn has_slot(pack: &Pack, header: &Header) -> bool {
+    pack.read(slot_range(header.slot))
+        .is_ok_and(|slot| Header::decode(&slot) == Some(*header))
 }
 
 /// Erases the slots first: a record without a slot is still whole, and the next try finds it.
