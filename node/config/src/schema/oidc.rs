@@ -57,7 +57,7 @@ section! {
         conditions: List<ConditionKeys> = key(Form::Sections(ConditionKeys::KEYS)).required();
         /// Buckets that a session can access, regardless of their owner; `*` means all buckets.
         allowed_buckets: Option<Vec<String>> = key(Form::Texts);
-        /// The groups whose grants and policies its sessions have. Needs feature level 8.
+        /// The groups whose grants and policies its sessions have.
         groups: Option<Vec<String>> = key(Form::Texts);
         /// Whether a session can create buckets.
         create_buckets: bool = key(Form::Flag).default("false");
