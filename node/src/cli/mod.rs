@@ -191,6 +191,9 @@ struct ConfigPathArgs {
 #[derive(Subcommand)]
 enum ConfigCommand {
     /// Validate a configuration and print all problems, or `ok`.
+    ///
+    /// Does not open the metadata or contact a backend, so it cannot tell whether a well-formed master key or provider
+    /// key is the right one.
     Check(ConfigPathArgs),
     /// Print the effective configuration, with defaults filled in and secrets redacted.
     Print(ConfigPathArgs),
