@@ -1,12 +1,20 @@
 //! Opens a new session when this node's session has been fenced externally.
 
+use std::time::Duration;
+
 use node_common::Failure;
 use raft::OpenSessionError;
-use raft_machine::queries;
+use raft_machine::{Fault, queries};
+use raft_types::SessionId;
+use raft_types::records::{SealCause, SessionRecord};
 use tokio::sync::watch;
 
 use crate::jobs::scheduling::runner::{Job, Scope, Turn};
-use crate::jobs::{AfterRecovery, JobError, Shared};
+use crate::jobs::{AfterRecovery, JobError, Shared, next_tick};
+use crate::metadata::Metadata;
+
+/// How often the local state is checked for a fence.
+const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why this process cannot go on with another session.
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +27,7 @@ pub(in crate::jobs) enum SessionLost {
     OtherIncarnation,
     /// The state could not be read.
     #[error(transparent)]
-    Fault(#[from] raft_machine::Fault),
+    Fault(#[from] Fault),
 }
 
 impl From<SessionLost> for Failure {
@@ -44,12 +52,22 @@ impl Job for KeepSession {
         if self.0.borrow().is_some() {
             return std::future::pending().await;
         }
-        shared.metadata.session().sealed().await;
+        let session = shared.metadata.session();
+        tokio::select! {
+            biased;
+            () = session.sealed() => {}
+            () = fence_applied(shared, session.id()) => {}
+        }
     }
 
     async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
-        let session = turn.shared.metadata.session().id();
-        tracing::warn!(%session, "this node's session was fenced; opening a new one");
+        let session = turn.shared.metadata.session();
+        // The session is already fenced, so this command is refused. The refusal marks the handle as fenced, which
+        // aborts its uploads. If the command fails, they are refused when they commit.
+        if let Err(error) = session.close().await {
+            tracing::debug!(%error, "failed to close the fenced session");
+        }
+        tracing::warn!(session = %session.id(), "this node's session was fenced; opening a new one");
         if let Err(cause) = turn.shared.open_another_session(&mut turn.stopped).await {
             tracing::error!(
                 error = &cause as &dyn std::error::Error,
@@ -58,6 +76,37 @@ impl Job for KeepSession {
             self.0.send_replace(Some(cause.into()));
         }
         Ok(())
+    }
+}
+
+/// Completes once the local state shows that the leader has fenced `session` for its silence.
+///
+/// Without this poll, only a refused command reveals the fence. On an idle node, that is a client's next write.
+async fn fence_applied(shared: &Shared, session: SessionId) {
+    loop {
+        next_tick(INTERVAL.min(shared.times.tick)).await;
+        match read_fence(&shared.metadata, session) {
+            Ok(true) => return,
+            Ok(false) => {}
+            Err(error) => tracing::debug!(%error, "cannot read this node's session; will retry"),
+        }
+    }
+}
+
+fn read_fence(metadata: &Metadata, session: SessionId) -> Result<bool, Fault> {
+    let tables = metadata.local();
+    let node = queries::node(&tables, metadata.handle().identity().node)?;
+    let latest = node.and_then(|node| node.session);
+    let row = queries::session(&tables, session)?;
+    Ok(shows_fence(session, latest, row.as_ref()))
+}
+
+/// The row of a fenced session is removed once its outcomes and epochs are gone. But the row is also missing until
+/// `OpenSession` is applied locally. That command sets the node's `latest` session, which distinguishes the two cases.
+fn shows_fence(session: SessionId, latest: Option<SessionId>, row: Option<&SessionRecord>) -> bool {
+    match row {
+        Some(row) => row.seal.is_some_and(|seal| seal.cause == SealCause::Silent),
+        None => latest == Some(session),
     }
 }
 
@@ -97,5 +146,52 @@ impl Shared {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_types::records::Seal;
+    use raft_types::{BootNonce, MillisUtc, NodeId};
+
+    use super::*;
+
+    #[test]
+    fn a_row_shows_only_a_fence_for_silence() {
+        let session = SessionId(7);
+        for (cause, expected) in [
+            (None, false),
+            (Some(SealCause::Silent), true),
+            (Some(SealCause::Rebooted), false),
+            (Some(SealCause::NodeRemoved), false),
+        ] {
+            let row = SessionRecord {
+                node: NodeId(1),
+                boot: 1,
+                nonce: BootNonce([0; 16]),
+                opened_index: 1,
+                opened: MillisUtc(0),
+                floor: 1,
+                trimmed: 1,
+                seal: cause.map(|cause| Seal {
+                    index: 2,
+                    at: MillisUtc(0),
+                    cause,
+                }),
+            };
+            assert_eq!(
+                shows_fence(session, Some(session), Some(&row)),
+                expected,
+                "{cause:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_missing_row_shows_a_fence_only_after_the_opening_is_applied() {
+        let session = SessionId(7);
+        assert!(!shows_fence(session, None, None));
+        assert!(!shows_fence(session, Some(SessionId(3)), None));
+        assert!(shows_fence(session, Some(session), None));
     }
 }

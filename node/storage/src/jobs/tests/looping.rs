@@ -191,7 +191,6 @@ async fn a_running_node_replaces_a_sealed_session_by_itself() {
     for round in 0..3 {
         let sealed = world.metadata.session().id();
         world.seal_session().await;
-        world.find_sealed().await;
         until("another session", || async {
             if world.metadata.session().id() == sealed {
                 return Err(format!("{sealed} is in use"));

@@ -5,8 +5,11 @@ use raft_types::commands::{OpenSession, RemoveNode};
 use raft_types::current::{Command, Envelope, Outcome, Proposal};
 use raft_types::records::SealCause;
 use raft_types::{BootNonce, Record};
+use tokio::sync::watch;
 
-use crate::testing::{Fate, TestBody, World, bytes, collect};
+use super::running_job::RunningJob;
+use crate::jobs::sessions::keep_session::KeepSession;
+use crate::testing::{Fate, TestBody, World, bytes, collect, until};
 
 #[tokio::test]
 async fn uploads_under_way_fail_when_the_session_is_sealed_and_another_one_takes_the_next() {
@@ -42,6 +45,28 @@ async fn uploads_under_way_fail_when_the_session_is_sealed_and_another_one_takes
         assert_eq!(world.attempts_on(0).len(), 2);
         world.finish().await;
     }
+}
+
+#[tokio::test]
+async fn an_idle_node_replaces_its_fenced_session() {
+    let world = World::new().await;
+    world.put("k", &bytes(1, 10)).await.unwrap();
+    world.seal_session().await;
+    let fenced = world.metadata.session();
+    assert!(!fenced.is_fenced(), "no command has been refused");
+    // No other job runs, so no refused command reveals the fence.
+    let job = RunningJob::start(&world, KeepSession(watch::Sender::new(None)));
+    until("a new session", || async {
+        match world.metadata.session().id() {
+            id if id == fenced.id() => Err(format!("session {id}")),
+            _ => Ok(()),
+        }
+    })
+    .await;
+    assert!(fenced.is_fenced(), "its uploads must abort");
+    world.put("k", &bytes(2, 10)).await.unwrap();
+    job.stop().await;
+    world.finish().await;
 }
 
 #[tokio::test]
