@@ -1,8 +1,9 @@
 //! Fences sessions that have stopped reporting for a long time, so that their leftover data can be swept.
 //!
-//! Silence is measured on the current leader's monotonic clock, starting at its election, because reports to earlier
-//! leaders are not available. The command carries the leader's term and applies only in a log entry of that term, so
-//! a command from a deposed leader has no effect.
+//! Silence is measured on the current leader's monotonic clock. It starts no earlier than the leader first saw the
+//! session in its term: reports to earlier leaders are not available, and a new session needs time for its first report.
+//! The command carries the leader's term and applies only in a log entry of that term, so a command from a deposed
+//! leader has no effect.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,64 +14,36 @@ use raft_types::commands::SealSession;
 use raft_types::current::{Command, Outcome, Rejection};
 
 use crate::jobs::scheduling::runner::{Job, Scope, Turn};
-use crate::jobs::{AfterRecovery, JobError, Shared};
-
-/// Since when this node leads, and in which term.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::jobs) struct LeaderTenure {
-    term: u64,
-    since: Instant,
-}
-
-impl LeaderTenure {
-    /// What holds now, after what held before. A new term begins anew, whoever led before.
-    pub(in crate::jobs) fn next(before: Option<Self>, term: Option<u64>, now: Instant) -> Option<Self> {
-        let term = term?;
-        match before {
-            Some(before) if before.term == term => Some(before),
-            _ => Some(Self { term, since: now }),
-        }
-    }
-}
+use crate::jobs::{AfterRecovery, JobError};
 
 #[derive(Default)]
-pub(in crate::jobs) struct FenceSilent(Option<LeaderTenure>);
+pub(in crate::jobs) struct FenceSilent {
+    /// The latest term that this node has led.
+    term: u64,
+    /// When this node first saw each open session in that term.
+    first_seen: BTreeMap<SessionId, Instant>,
+}
 
 impl Job for FenceSilent {
     const SCOPE: Scope = Scope::Leader("seal_silent");
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
-        self.0 = LeaderTenure::next(
-            self.0,
-            turn.shared.metadata.leading_term(),
-            raft_time::monotonic(),
-        );
-        match self.0 {
-            Some(tenure) => turn.shared.fence_silent(tenure, raft_time::monotonic()).await,
-            None => Ok(()),
-        }
-    }
-}
-
-impl Shared {
-    pub(in crate::jobs) async fn fence_silent(
-        &self,
-        reign: LeaderTenure,
-        now: Instant,
-    ) -> Result<(), JobError> {
-        let sessions = queries::sessions(&self.metadata.local())?;
-        let own = self.metadata.session().id();
+    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+        let Some(term) = shared.metadata.leading_term() else {
+            return Ok(());
+        };
+        let now = raft_time::monotonic();
+        let sessions = queries::sessions(&shared.metadata.local())?;
+        let own = shared.metadata.session().id();
         let others = sessions
             .into_iter()
             .filter(|(session, record)| record.seal.is_none() && *session != own)
             .map(|(session, _)| session);
-        let led = now.saturating_duration_since(reign.since);
-        for (session, silence) in silent(others, &self.metadata.silences(), led, self.times.silent_after) {
+        self.observe(term, others, now);
+        for (session, silence) in self.silent(&shared.metadata.silences(), now, shared.times.silent_after) {
             tracing::warn!(%session, ?silence, "fencing a session that has stopped reporting");
-            let term = reign.term;
             let seal = Command::SealSession(SealSession { session, term });
-            match self.metadata.execute(seal).await? {
+            match shared.metadata.execute(seal).await? {
                 // It has ended meanwhile, or another node leads.
                 Outcome::Done | Outcome::Rejected(Rejection::NoSuchSession | Rejection::OtherTerm) => {}
                 outcome => {
@@ -85,17 +58,36 @@ impl Shared {
     }
 }
 
-/// The sessions that have said nothing for `limit`, to a leader that has led for `led`.
-fn silent(
-    sessions: impl Iterator<Item = SessionId>,
-    heard: &BTreeMap<SessionId, Duration>,
-    led: Duration,
-    limit: Duration,
-) -> Vec<(SessionId, Duration)> {
-    sessions
-        .map(|session| (session, heard.get(&session).map_or(led, |ago| led.min(*ago))))
-        .filter(|(_, silence)| *silence >= limit)
-        .collect()
+impl FenceSilent {
+    /// Records the open sessions. A new term starts over, because another node may have led in between.
+    fn observe(&mut self, term: u64, open: impl IntoIterator<Item = SessionId>, now: Instant) {
+        if term != self.term {
+            self.term = term;
+            self.first_seen.clear();
+        }
+        self.first_seen = open
+            .into_iter()
+            .map(|session| (session, *self.first_seen.get(&session).unwrap_or(&now)))
+            .collect();
+    }
+
+    /// The observed sessions that have been silent for `limit`, given the ages of their latest reports.
+    fn silent(
+        &self,
+        report_ages: &BTreeMap<SessionId, Duration>,
+        now: Instant,
+        limit: Duration,
+    ) -> Vec<(SessionId, Duration)> {
+        self.first_seen
+            .iter()
+            .map(|(session, first_seen)| {
+                let observed = now.saturating_duration_since(*first_seen);
+                let report_age = report_ages.get(session);
+                (*session, report_age.map_or(observed, |age| observed.min(*age)))
+            })
+            .filter(|(_, silence)| *silence >= limit)
+            .collect()
+    }
 }
 
 #[cfg(test)]
@@ -106,38 +98,44 @@ mod tests {
 
     #[test]
     fn silence_counts_from_the_election_and_ends_with_a_report() {
-        let sessions = || [1, 2, 3].map(SessionId).into_iter();
-        let heard = BTreeMap::from([
+        let start = Instant::now();
+        let mut job = FenceSilent::default();
+        job.observe(4, [1, 2, 3].map(SessionId), start);
+        let report_ages = BTreeMap::from([
             (SessionId(1), Duration::from_secs(1)),
             // In an earlier term of this node.
             (SessionId(2), 5 * HOUR),
         ]);
-        assert_eq!(silent(sessions(), &heard, HOUR / 2, HOUR), []);
+        assert_eq!(job.silent(&report_ages, start + HOUR / 2, HOUR), []);
         assert_eq!(
-            silent(sessions(), &heard, 2 * HOUR, HOUR),
+            job.silent(&report_ages, start + 2 * HOUR, HOUR),
             [(SessionId(2), 2 * HOUR), (SessionId(3), 2 * HOUR)]
         );
     }
 
     #[test]
-    fn a_reign_begins_with_its_term() {
+    fn a_new_session_has_the_whole_limit_for_its_first_report() {
         let start = Instant::now();
-        let first = LeaderTenure::next(None, Some(4), start);
+        let later = start + 5 * HOUR;
+        let mut job = FenceSilent::default();
+        job.observe(4, [1, 2].map(SessionId), start);
+        job.observe(4, [2, 3].map(SessionId), later);
+        let no_reports = BTreeMap::new();
+        assert_eq!(job.silent(&no_reports, later, HOUR), [(SessionId(2), 5 * HOUR)]);
         assert_eq!(
-            first,
-            Some(LeaderTenure {
-                term: 4,
-                since: start
-            })
+            job.silent(&no_reports, later + HOUR, HOUR),
+            [(SessionId(2), 6 * HOUR), (SessionId(3), HOUR)]
         );
-        assert_eq!(LeaderTenure::next(first, Some(4), start + HOUR), first);
-        let later = start + HOUR;
-        // Deposed and elected again between two looks.
-        let second = Some(LeaderTenure {
-            term: 6,
-            since: later,
-        });
-        assert_eq!(LeaderTenure::next(first, Some(6), later), second);
-        assert_eq!(LeaderTenure::next(first, None, later), None);
+    }
+
+    #[test]
+    fn silence_starts_over_in_a_new_term() {
+        let start = Instant::now();
+        let later = start + 5 * HOUR;
+        let mut job = FenceSilent::default();
+        job.observe(4, [SessionId(1)], start);
+        // Deposed and elected again between two steps.
+        job.observe(6, [SessionId(1)], later);
+        assert_eq!(job.silent(&BTreeMap::new(), later, HOUR), []);
     }
 }
