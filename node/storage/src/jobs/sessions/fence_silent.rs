@@ -97,7 +97,7 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3600);
 
     #[test]
-    fn silence_counts_from_the_election_and_ends_with_a_report() {
+    fn silence_counts_from_first_sight_or_the_latest_report() {
         let start = Instant::now();
         let mut job = FenceSilent::default();
         job.observe(4, [1, 2, 3].map(SessionId), start);
