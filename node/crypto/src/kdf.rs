@@ -98,6 +98,10 @@ impl Prk {
 }
 
 /// A key that wraps exactly one other key, for which it was derived.
+///
+/// KWP is used instead of GCM because it is deterministic: there is no nonce to reuse and no limit on how many keys a
+/// parent may wrap. It takes no associated data, so the derivation binds the context. That is equally strong, since a
+/// key of another blob, bucket or version is wrapped under an unrelated key.
 pub(crate) struct WrappingKey(KwpAes256);
 
 impl WrappingKey {

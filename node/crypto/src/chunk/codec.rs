@@ -8,7 +8,8 @@ use crate::chunk::{Commitment, HEADER_LEN, Header, Suite, TAG_LEN, Version};
 use crate::kdf::{Prk, label};
 use crate::{DomainId, SecretKey};
 
-/// Nonce bytes derived per blob; chunk index and last flag fill the rest.
+/// Nonce bytes derived per blob; chunk index and last flag fill the rest. Deterministic nonces are safe because the
+/// chunk key is unique to the blob, and index and flag make each nonce unique within it.
 const NONCE_PREFIX_LEN: usize = 7;
 /// Associated data of a chunk: header, index, last flag.
 const CHUNK_AAD_LEN: usize = HEADER_LEN + 5;

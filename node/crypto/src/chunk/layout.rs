@@ -8,7 +8,7 @@ use crate::chunk::HEADER_LEN;
 pub const TAG_LEN: usize = 16;
 
 /// Maximum plaintext length of a blob, 1 GiB. With overhead it fits a single PUT at any provider, so backends never
-/// see a multipart upload, and a chunk index fits 32 bits.
+/// see a multipart upload, and a chunk index fits 32 bits. It also limits each key to 2^26 cipher blocks.
 pub const MAX_PLAINTEXT_LEN: u64 = 1 << 30;
 
 /// Plaintext bytes per chunk: a power of two from 4 KiB to 1 MiB.
