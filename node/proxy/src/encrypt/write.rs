@@ -75,6 +75,7 @@ impl Encrypting {
     }
 
     /// The provider copies the ciphertext, and the key goes with it.
+    /// This works because the encryption does not authenticate the bucket or the object key.
     pub(super) async fn copy(&self, mut request: Forward) -> Result<Response, Failure> {
         let source = self.provider.send(source_of(&request, Method::HEAD)).await?;
         if source.status() != StatusCode::OK {

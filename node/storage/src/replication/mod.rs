@@ -2,6 +2,9 @@
 //!
 //! A *peer* is another Holdfast's bucket with a role; it removes duplicates and orders versions by itself. Any other
 //! destination is *plain*, and the sender has to do both. Only a site pair deletes versions there.
+//!
+//! A peer receives content in PutObject and multipart requests with the header `x-amz-holdfast-replica`. Everything
+//! else is posted to `/BUCKET?holdfast-replication`, as the records in `raft/types/src/replication/peer.rs`.
 
 mod compare;
 mod covered;
