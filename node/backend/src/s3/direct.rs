@@ -216,6 +216,7 @@ impl Signer {
         }
     }
 
+    /// Corrects clock skew: after a 403 whose `Date` is too far off, later requests are signed with that clock.
     fn note_refusal(&self, headers: &HeaderMap) {
         let Some(Ok(date)) = header(headers, "date").map(httpdate::parse_http_date) else {
             return;

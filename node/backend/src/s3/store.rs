@@ -253,6 +253,7 @@ impl S3Backend {
         let request = if proof == Proof::Trailer {
             self.signer.chunked_put(key, headers, pieces).await
         } else {
+            // The payload is unsigned, because hashing a stream in advance would require buffering it.
             self.signer.streamed_put(key, headers, pieces).await
         };
         let request = request.map_err(|cause| self.unanswered(Operation::Put, cause).unsent())?;

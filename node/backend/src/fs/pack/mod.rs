@@ -4,6 +4,14 @@
 //! There is no index in memory and nothing to recover at startup. Records never move: a delete punches a hole, and the
 //! last delete removes the file. Every change holds the file's `flock`, so handles and processes can share a disk.
 //!
+//! A file per small replica would cost an inode, a whole block, and syncs of the file and its directory.
+//!
+//! An embedded store was rejected: its shared manifest and index would let one damaged block affect unrelated replicas,
+//! and the offline reader could not read it. RocksDB would also share its background threads with the metadata, so a
+//! hung object disk would stall the metadata.
+//!
+//! Holes replace compaction, so a delete needs no space for a copy, and cannot lose another replica in a move.
+//!
 //! The format is specified in `docs/reference/disk-format.md`.
 
 mod append;
