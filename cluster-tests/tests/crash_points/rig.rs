@@ -271,7 +271,8 @@ impl Rig {
         .await;
     }
 
-    /// Arms the cell's point on all nodes.
+    /// Arms the failpoint that is named after the cell's point, on all nodes. The points `c2` and `k1` to `k3` have
+    /// none, and use `cp_p5` and `key_batch` instead.
     pub(crate) fn arm(&self) -> Failpoint {
         self.arm_named(&format!("cp_{}", self.point.id))
     }

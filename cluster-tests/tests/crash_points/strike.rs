@@ -1,4 +1,7 @@
 //! The five fault modes: how each is injected while a task is paused, confirmed and healed.
+//!
+//! After a kill or a partition, the other nodes must accept a write, and a node that is cut off must serve no read.
+//! While the backends fail, a write must fail, and a request must have hit the fault.
 
 use std::sync::Arc;
 

@@ -15,6 +15,11 @@
 //! runs up to its own limit, history expires in one step, and all keys of a bucket are destroyed with it).
 //! If several rejections apply, the first in check order is returned.
 //!
+//! `PutDocument` is modelled only as far as which buckets have a website or notification rules. Change feeds and
+//! website host names are not modelled. Of bucket replication, the model omits rules, the send queue of buckets outside
+//! a site pair and its hold on expiry, reports, unpairing, deleting a standby, and versions that predate the pairing.
+//! Its replicated bucket has no history or transfers.
+//!
 //! A command that only stores or adds to a row needs no model. The generator does not send it, and it is tested in
 //! `apply/tests`. It must still be listed in `Model::perform`, or clippy fails.
 
