@@ -18,9 +18,9 @@
 //!   passes.
 //!
 //! # Out of scope
-//! Policy: placement, retries, backend selection and metadata belong to the caller, and each call makes at most one
-//! try. Cryptography: data is already framed when it arrives and is returned unchanged. Garbage collection: this
-//! crate never decides what to delete; it only rejects deletes when the identity does not match.
+//! Policy: placement, retries, backend selection and metadata belong to the caller, and each call for a blob makes at
+//! most one try. Cryptography: data is already framed when it arrives and is returned unchanged. Garbage collection:
+//! this crate never decides what to delete; it only rejects deletes when the identity does not match.
 //!
 //! # Decorator stack
 //! ```text
