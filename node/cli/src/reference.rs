@@ -3,6 +3,7 @@
 use std::fmt::Write;
 use std::path::Path;
 
+use clap::error::ErrorKind;
 use clap::{Arg, Args, Command};
 
 use crate::AdminArgs;
@@ -18,7 +19,8 @@ Inspects and manages a running cluster. Any node can serve requests for the whol
 - **Over the network**: use `--addr` with an admin certificate from `holdfast pki issue --admin`. Nodes with a
   `cluster` section listen on `cluster.admin_addr`.
 - **On the node's machine**: use `--config` or `--data-dir`, as the user that runs the node or as root. No certificate
-  is needed: access to the socket `admin.sock` in the data directory grants admin rights. Every node has this socket.
+  is needed: access to the socket `admin.sock` in the data directory grants admin rights. Every node has this socket,
+  unless its file system does not support sockets.
 
 | exit code | meaning |
 |---|---|
@@ -49,17 +51,22 @@ fn commands(command: &Command, path: &str, page: &mut String) {
         .get_subcommands()
         .filter(|below| below.get_name() != "help" && !below.is_hide_set());
     for below in below {
-        let mut path = format!("{path} {}", below.get_name());
+        let path = format!("{path} {}", below.get_name());
         if below.is_subcommand_required_set() {
             commands(below, &path, page);
             continue;
         }
-        for place in below.get_positionals() {
-            write!(path, " {}", name(place)).unwrap();
+        let mut usage = path.clone();
+        for positional in below.get_positionals() {
+            if positional.is_required_set() {
+                write!(usage, " {}", name(positional)).unwrap();
+            } else {
+                write!(usage, " [{}]", name(positional)).unwrap();
+            }
         }
         let about = below.get_long_about().or(below.get_about()).unwrap().to_string();
         let about = about.trim_end_matches('.');
-        write!(page, "\n## `{path}`\n\n{about}.\n").unwrap();
+        write!(page, "\n## `{usage}`\n\n{about}.\n").unwrap();
         let own: Vec<_> = below
             .get_arguments()
             .filter(|argument| !argument.is_global_set() && argument.get_id() != "help")
@@ -68,8 +75,12 @@ fn commands(command: &Command, path: &str, page: &mut String) {
             page.push('\n');
             arguments(own.into_iter(), page);
         }
-        // Optional subcommands.
-        commands(below, &path, page);
+        // An optional subcommand either replaces the arguments or follows them.
+        if below.is_args_conflicts_with_subcommands_set() {
+            commands(below, &path, page);
+        } else {
+            commands(below, &usage, page);
+        }
     }
 }
 
@@ -125,4 +136,25 @@ fn reference_page_of_admin_is_what_the_command_line_says() {
         std::fs::read_to_string(&path).unwrap_or_default() == page,
         "docs/reference/admin.md is out of date; regenerate it with UPDATE_REFERENCE=1"
     );
+}
+
+#[test]
+fn parser_accepts_the_order_of_every_heading() {
+    let mut command = AdminArgs::augment_args(Command::new("admin"));
+    let page = page();
+    let headings: Vec<_> = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("## `holdfast ")?.strip_suffix('`'))
+        .collect();
+    assert!(headings.contains(&"admin status"));
+    for heading in headings {
+        if let Err(error) = command.try_get_matches_from_mut(heading.split(' ')) {
+            // A heading omits required options, and has placeholders instead of values.
+            let is_incomplete = matches!(
+                error.kind(),
+                ErrorKind::MissingRequiredArgument | ErrorKind::InvalidValue | ErrorKind::ValueValidation
+            );
+            assert!(is_incomplete, "{heading}: {error}");
+        }
+    }
 }
