@@ -64,8 +64,8 @@ const FOR_OPERATOR: u8 = 5;
 const EXIT_CODES: &str = "\
 `holdfast -config FILE` is short for `holdfast serve --config FILE`.
 
-Exit codes: 0 success or graceful shutdown, 1 refused or failed to start, 2 usage error, 3 a node failed
-while serving, 4 no node reachable or no leader (`holdfast admin`), 5 the node was removed from its cluster or is
+Exit codes: 0 success or graceful shutdown, 1 refused or failed to start, 2 usage error, 3 a node failed \
+while serving, 4 no node reachable or no leader (`holdfast admin`), 5 the node was removed from its cluster or is \
 refused, and a restart will not help.";
 
 /// A clustered S3 gateway: one S3 endpoint, several storage backends behind it.
