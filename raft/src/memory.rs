@@ -14,8 +14,9 @@ static DETECTED: LazyLock<MemoryLimit> = LazyLock::new(|| {
     let info = rustix::system::sysinfo();
     let machine = u64::try_from(u128::from(info.totalram) * u128::from(info.mem_unit)).unwrap_or(u64::MAX);
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let limit = cgroup_limit(Path::new("/sys/fs/cgroup"), &groups).unwrap_or(machine);
-    MemoryLimit(machine.min(limit))
+    let cgroup = cgroup_limit(Path::new("/sys/fs/cgroup"), &groups);
+    let limit = cgroup.or_else(|| nomad_limit(|name| std::env::var(name).ok()));
+    MemoryLimit(machine.min(limit.unwrap_or(machine)))
 });
 
 /// A memory limit in bytes.
@@ -23,7 +24,8 @@ static DETECTED: LazyLock<MemoryLimit> = LazyLock::new(|| {
 pub struct MemoryLimit(pub u64);
 
 impl MemoryLimit {
-    /// The lower of the machine's memory and the cgroup's limit, read once. A simulation does not depend on either.
+    /// The lower of the machine's memory and the limit of the cgroup or Nomad task, read once. A simulation does not
+    /// depend on either.
     pub fn of_process() -> Self {
         if raft_time::host::simulator().is_some() {
             return Self((FULL_MIB as u64) << 20);
@@ -64,9 +66,36 @@ fn cgroup_limit(root: &Path, groups: &str) -> Option<u64> {
     texts.filter_map(|text| text.trim().parse::<u64>().ok()).min()
 }
 
+/// The hard limit of a Nomad task. Nomad's `exec` driver enforces it with a cgroup that the task cannot see.
+///
+/// Both variables are in MiB. `memory_max` replaces `memory` as the hard limit, and its value -1 means no limit.
+fn nomad_limit(variable: impl Fn(&str) -> Option<String>) -> Option<u64> {
+    let text = variable("NOMAD_MEMORY_MAX_LIMIT").or_else(|| variable("NOMAD_MEMORY_LIMIT"))?;
+    let mebibytes = text.parse::<u64>().ok().filter(|&mebibytes| mebibytes > 0)?;
+    mebibytes.checked_mul(1 << 20)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn nomad_limit_is_the_hard_limit_of_the_task() {
+        for (memory, memory_max, limit) in [
+            (Some("1024"), None, Some(1_u64 << 30)),
+            (Some("1024"), Some("2048"), Some(2 << 30)),
+            (Some("1024"), Some("-1"), None),
+            (Some("0"), None, None),
+            (None, None, None),
+        ] {
+            let variable = |name: &str| match name {
+                "NOMAD_MEMORY_LIMIT" => memory.map(str::to_owned),
+                "NOMAD_MEMORY_MAX_LIMIT" => memory_max.map(str::to_owned),
+                _ => None,
+            };
+            assert_eq!(nomad_limit(variable), limit, "{memory:?} {memory_max:?}");
+        }
+    }
 
     #[test]
     fn the_lowest_limit_above_the_process_counts() {
