@@ -84,6 +84,8 @@ pub use clock::{Clock, ClockVerdict, FakeClock, SystemClock, TOLERANCE};
 pub use compaction::CompactionLimits;
 pub use compat::Applied;
 pub use copy::{CopyAbout, LogSegment, StateCopy, check_copy};
+#[doc(hidden)]
+pub use copy::{LogComparison, LogFingerprints};
 pub use error::{CopyError, Damage, Error};
 pub use fatal::{Fatal, FatalCause};
 pub use handle::{

@@ -1,9 +1,11 @@
 //! The header of a state export: the cluster that it belongs to and the files that follow.
 
 use prost::Message;
+use raft_types::current::Feature;
 use raft_types::records::Identity;
 use raft_types::{ClusterId, FeatureLevel, Incarnation, IncarnationCounter, NodeName};
 
+use super::EntryFingerprint;
 use crate::consensus::{LogId, members_of, term_of};
 use crate::error::CopyError;
 use crate::snapshot::{MANIFEST_BYTES, Manifest};
@@ -50,6 +52,9 @@ pub(super) struct Header {
     /// The manifest's file.
     #[prost(bytes = "vec", tag = "6")]
     manifest: Vec<u8>,
+    /// The last entry with commands that is applied in the state. Set from feature level 10.
+    #[prost(message, optional, tag = "7")]
+    last_commands: Option<EntryFingerprint>,
 }
 
 /// A header that was read.
@@ -57,11 +62,16 @@ pub(crate) struct Known {
     pub(crate) about: CopyAbout,
     pub(super) manifest: Manifest,
     last: LogId,
+    pub(crate) last_commands: Option<EntryFingerprint>,
 }
 
 impl Header {
     /// The header of a copy of this cluster's state with these files, with its length in front.
-    pub(super) fn written(identity: &Identity, manifest: &Manifest) -> Vec<u8> {
+    pub(super) fn written(
+        identity: &Identity,
+        manifest: &Manifest,
+        last_commands: Option<EntryFingerprint>,
+    ) -> Vec<u8> {
         let header = Self {
             format: FORMAT,
             cluster: identity.cluster.0.to_vec(),
@@ -69,6 +79,7 @@ impl Header {
             tag: identity.incarnation.tag,
             feature_level: identity.feature_level.0,
             manifest: manifest.encode_file(),
+            last_commands: last_commands.filter(|_| identity.feature_level.has(Feature::LinkedBackups)),
         };
         let body = header.encode_to_vec();
         // Below 2^32: readers reject a longer manifest.
@@ -131,6 +142,7 @@ impl Known {
             },
             manifest,
             last,
+            last_commands: header.last_commands,
         })
     }
 

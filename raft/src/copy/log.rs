@@ -2,10 +2,13 @@
 
 use bytes::Bytes;
 use prost::Message;
-use raft_types::current::Proposal;
+use raft_machine::queries;
+use raft_types::current::{Feature, Proposal};
 use raft_types::{ClusterId, Incarnation};
 
-use crate::error::Error;
+use super::{EntryFingerprint, LogFingerprints};
+use crate::consensus::Entry;
+use crate::error::{CopyError, Error};
 use crate::handle::MetadataHandle;
 use crate::log::batch::proposals_of;
 use crate::log::record;
@@ -23,6 +26,9 @@ pub struct LogSegment {
     /// As in the log.
     #[prost(bytes = "bytes", repeated, tag = "4")]
     pub(crate) records: Vec<Bytes>,
+    /// The last entry with commands before `first`. Set from feature level 10, unless the log had purged it.
+    #[prost(message, optional, tag = "5")]
+    pub(crate) predecessor: Option<EntryFingerprint>,
 }
 
 impl LogSegment {
@@ -33,12 +39,36 @@ impl LogSegment {
             incarnation_tag: incarnation.tag,
             first,
             records: Vec::new(),
+            predecessor: None,
         }
     }
 
     /// The index after its last entry.
     pub fn end(&self) -> u64 {
         self.first + self.records.len() as u64
+    }
+
+    /// The fingerprints of its predecessor and its entries.
+    ///
+    /// # Errors
+    /// An entry is damaged.
+    #[doc(hidden)]
+    pub fn fingerprints(&self) -> Result<LogFingerprints, Error> {
+        let mut fingerprints = LogFingerprints::ending_at(self.first, self.predecessor);
+        for entry in self.entries_from(self.first) {
+            fingerprints.extend(&[entry?]);
+        }
+        Ok(fingerprints)
+    }
+
+    /// Decodes its entries from `index` on.
+    pub(crate) fn entries_from(&self, index: u64) -> impl Iterator<Item = Result<Entry, Error>> {
+        let records = (self.first..).zip(&self.records);
+        let skipped = index.saturating_sub(self.first) as usize;
+        records.skip(skipped).map(|(index, bytes)| {
+            record::decode(index, bytes)
+                .map_err(|problem| CopyError::Header(format!("log entry {index}: {problem}")).into())
+        })
     }
 }
 
@@ -67,6 +97,15 @@ impl MetadataHandle {
             .is_none_or(|first| first.log_id.index() != segment.end())
         {
             return Ok(false);
+        }
+        if segment.records.is_empty()
+            && matches!(
+                queries::has_feature(&self.local_view(), Feature::LinkedBackups),
+                Ok(true)
+            )
+        {
+            segment.predecessor =
+                EntryFingerprint::before(log, segment.first).map_err(Error::io("read", log.path()))?;
         }
         for entry in entries.iter().take_while(|entry| entry.log_id.index() <= applied) {
             proposals_of(entry).for_each(|proposal| seen(&proposal));

@@ -9,6 +9,7 @@
 //!
 //! This module defines only the format. Encryption, destination and scheduling belong to the caller.
 
+mod fingerprints;
 mod header;
 mod log;
 mod receive;
@@ -17,9 +18,11 @@ mod send;
 #[cfg(test)]
 mod tests;
 
+pub use fingerprints::{LogComparison, LogFingerprints};
 pub use header::CopyAbout;
 pub use log::LogSegment;
 pub use receive::check_copy;
 pub use send::StateCopy;
 
+pub(crate) use fingerprints::EntryFingerprint;
 pub(crate) use receive::receive;

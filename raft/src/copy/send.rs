@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use raft_machine::queries;
 
-use super::CopyAbout;
 use super::header::{Header, Known};
+use super::{CopyAbout, EntryFingerprint};
 use crate::error::Error;
 use crate::handle::MetadataHandle;
 use crate::snapshot::SnapshotHandle;
@@ -42,14 +42,23 @@ impl MetadataHandle {
         let shared = self.shared();
         let state = Arc::clone(&shared.state);
         let snapshots = Arc::clone(&shared.snapshots);
-        let copied = raft_time::spawn_blocking(move || StateCopy::of(snapshots.copy(&state)?));
+        let log = shared.log.clone();
+        let copied = raft_time::spawn_blocking(move || {
+            let snapshot = snapshots.copy(&state)?;
+            let end = snapshot.manifest().last().map_or(0, |last| last.index() + 1);
+            let last_commands = EntryFingerprint::before(&log, end).map_err(Error::io("read", log.path()))?;
+            StateCopy::of(snapshot, last_commands)
+        });
         copied.await.map_err(|error| failed(error.to_string()))?
     }
 }
 
 impl StateCopy {
     /// The stream of a snapshot.
-    pub(crate) fn of(snapshot: SnapshotHandle) -> Result<Self, Error> {
+    pub(crate) fn of(
+        snapshot: SnapshotHandle,
+        last_commands: Option<EntryFingerprint>,
+    ) -> Result<Self, Error> {
         let damaged = |why: String| Error::Database {
             path: snapshot.path().to_owned(),
             message: why,
@@ -59,7 +68,7 @@ impl StateCopy {
             .map_err(|damage| damaged(damage.to_string()))?
             .map_err(|fault| damaged(fault.to_string()))?
             .ok_or_else(|| damaged("the node does not belong to a cluster yet".into()))?;
-        let header = Header::written(&identity, snapshot.manifest());
+        let header = Header::written(&identity, snapshot.manifest(), last_commands);
         let known = Known::decode(header.get(4..).unwrap_or_default());
         Ok(Self {
             about: known.map_err(|error| damaged(error.to_string()))?.about,

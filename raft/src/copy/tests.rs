@@ -62,3 +62,44 @@ async fn a_copy_that_was_cut_changed_or_lengthened_is_refused() {
     let longer = [&bytes[..], b"x"].concat();
     assert!(matches!(check(&longer), Err(CopyError::Trailing)));
 }
+
+/// Creates a bucket, and returns a copy of the state and the log entries from `first` on.
+async fn export_after_change(node: &crate::Node, bucket: &str, first: u64) -> (StateCopy, LogSegment) {
+    let handle = node.handle();
+    let session = Session::open(&handle, SessionOptions::default()).await.unwrap();
+    session.submit(create_bucket(bucket)).await.unwrap();
+    let copy = handle.copy_state().await.unwrap();
+    let mut segment = LogSegment::new(copy.about().cluster, copy.about().incarnation, first);
+    assert!(handle.read_log_into(&mut segment, |_| ()).unwrap());
+    (copy, segment)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replay_refuses_a_segment_of_another_history() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = pristine(folder.path())
+        .bootstrap(NodeOptions::default())
+        .await
+        .unwrap();
+    let (mut copy, _) = export_after_change(&node, "first", 1).await;
+    let next = copy.about().index + 1;
+    let (_, following) = export_after_change(&node, "second", next).await;
+    let scratch = tempfile::tempdir().unwrap();
+    let state = crate::RollForward::new(&mut copy, scratch.path()).unwrap();
+
+    // The same indexes, terms and entries, after another predecessor.
+    let mut foreign = following.clone();
+    foreign.predecessor = state
+        .fingerprints()
+        .before(next)
+        .map(|_| EntryFingerprint::default());
+    assert!(foreign.predecessor.is_some());
+    let until = raft_types::MillisUtc(u64::MAX);
+    let refusal = state.apply(&foreign, until).unwrap_err();
+    assert!(format!("{refusal:?}").contains("another history"), "{refusal}");
+    assert_eq!(state.next(), next);
+
+    assert!(following.predecessor.is_some());
+    assert!(state.apply(&following, until).unwrap());
+    assert_eq!(state.next(), following.end());
+}

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::RollForward;
 use super::stage::{self, Stage};
+use crate::copy::LogFingerprints;
 use crate::directory::{DirectoryLock, REPLACEMENT, files, identity};
 use crate::error::Error;
 use crate::store::Store;
@@ -79,6 +80,13 @@ impl Store {
         stage.copy_state(&self.state, &self.snapshots)?;
         let state = stage.open_state()?;
         stage::apply_rest(&self.path, &state, &self.log)?;
-        RollForward::of(state, folder)
+        RollForward::of(state, folder, self.log_fingerprints())
+    }
+
+    /// The fingerprints of the applied entries that the log still has. Later entries may never have been committed, and
+    /// can differ from the cluster's without a fork. A damaged log gives none, because the state is usable without it.
+    #[doc(hidden)]
+    pub fn log_fingerprints(&self) -> LogFingerprints {
+        LogFingerprints::of_log(&self.log, self.state.applied_index() + 1).unwrap_or_default()
     }
 }

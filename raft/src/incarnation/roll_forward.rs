@@ -4,16 +4,16 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use raft_types::current::Proposal;
 use raft_types::{ClusterId, Incarnation, MillisUtc};
 
 use super::stage::Stage;
-use crate::consensus::Entry;
-use crate::copy::{self, LogSegment, StateCopy};
+use crate::consensus::{Entry, term_of};
+use crate::copy::{self, LogFingerprints, LogSegment, StateCopy};
 use crate::directory::DirectoryLock;
 use crate::error::{CopyError, Error};
 use crate::log::batch::{batch_of, proposals_of};
-use crate::log::record;
 use crate::snapshot::SnapshotStore;
 use crate::state::StateStore;
 
@@ -23,6 +23,7 @@ pub struct RollForward {
     folder: PathBuf,
     cluster: ClusterId,
     incarnation: Incarnation,
+    fingerprints: Mutex<LogFingerprints>,
 }
 
 impl RollForward {
@@ -35,10 +36,11 @@ impl RollForward {
         let known = copy::receive(copy, &stage.state_folder())?;
         let state = stage.open_state()?;
         known.compare(&state.generation())?;
-        Self::of(state, folder)
+        let fingerprints = LogFingerprints::ending_at(known.about.index + 1, known.last_commands);
+        Self::of(state, folder, fingerprints)
     }
 
-    pub(crate) fn of(state: StateStore, folder: &Path) -> Result<Self, Error> {
+    pub(crate) fn of(state: StateStore, folder: &Path, fingerprints: LogFingerprints) -> Result<Self, Error> {
         let identity = raft_machine::queries::identity(&state.view())
             .map_err(|fault| Error::NewLife(fault.to_string()))?;
         let identity =
@@ -48,6 +50,7 @@ impl RollForward {
             folder: folder.to_owned(),
             cluster: identity.cluster,
             incarnation: identity.incarnation,
+            fingerprints: Mutex::new(fingerprints),
         })
     }
 
@@ -74,45 +77,82 @@ impl RollForward {
         raft_machine::queries::clock(&self.state.view())
     }
 
+    /// What is known of the entries that have led to this state.
+    #[doc(hidden)]
+    pub fn fingerprints(&self) -> LogFingerprints {
+        self.fingerprints.lock().clone()
+    }
+
+    /// Whether the segment is evidently of another history of this incarnation.
+    ///
+    /// # Errors
+    /// The segment or the state is damaged.
+    #[doc(hidden)]
+    pub fn conflicts_with(&self, segment: &LogSegment) -> Result<bool, Error> {
+        if self
+            .fingerprints
+            .lock()
+            .compare(&segment.fingerprints()?)
+            .has_forked
+        {
+            return Ok(true);
+        }
+        // Files from before feature level 10 may have nothing else in common with the state than its term.
+        let last = self.state.generation().last_applied();
+        let last = last.map_err(|damage| Error::NewLife(damage.to_string()))?;
+        let Some(last) = last else { return Ok(false) };
+        let Some(entry) = segment.entries_from(last.index()).next().transpose()? else {
+            return Ok(false);
+        };
+        Ok(if entry.log_id.index() == last.index() {
+            term_of(&entry.log_id) != term_of(&last)
+        } else {
+            term_of(&entry.log_id) < term_of(&last)
+        })
+    }
+
     /// Applies the entries that are new, unless they were proposed after `until`. Returns whether it has reached the
     /// segment's end.
     ///
     /// # Errors
-    /// The segment is damaged, of another incarnation, or begins after a gap.
+    /// The segment is damaged, of another incarnation or history, or begins after a gap.
     pub fn apply(&self, segment: &LogSegment, until: MillisUtc) -> Result<bool, Error> {
         let entries = self.new_entries(segment, until, usize::MAX)?;
+        if self.conflicts_with(segment)? {
+            return Err(CopyError::Header("the log segment is of another history".to_owned()).into());
+        }
         if !entries.is_empty() {
-            self.state.apply_offline(entries)?;
+            self.apply_entries(entries)?;
         }
         Ok(self.next() >= segment.end())
     }
 
-    /// Applies one new entry, and returns its proposals; `None` at the segment's end.
+    /// Applies one new entry, and returns its proposals; `None` at the segment's end. The caller checks the
+    /// segment with [`conflicts_with`](Self::conflicts_with), once.
     #[doc(hidden)]
     pub fn apply_next(&self, segment: &LogSegment) -> Result<Option<Vec<Proposal>>, Error> {
         let Some(entry) = self.new_entries(segment, MillisUtc(u64::MAX), 1)?.pop() else {
             return Ok(None);
         };
         let proposals = proposals_of(&entry).collect();
-        self.state.apply_offline(vec![entry])?;
+        self.apply_entries(vec![entry])?;
         Ok(Some(proposals))
     }
 
+    fn apply_entries(&self, entries: Vec<Entry>) -> Result<(), Error> {
+        self.fingerprints.lock().extend(&entries);
+        self.state.apply_offline(entries)
+    }
+
     fn new_entries(&self, segment: &LogSegment, until: MillisUtc, limit: usize) -> Result<Vec<Entry>, Error> {
-        let wrong = |why: String| Error::from(CopyError::Header(why));
         if (&segment.cluster[..], segment.incarnation_tag) != (&self.cluster.0[..], self.incarnation.tag)
             || segment.first > self.next()
         {
-            return Err(wrong("the log segment does not follow this state".to_owned()));
+            return Err(CopyError::Header("the log segment does not follow this state".to_owned()).into());
         }
         let mut entries = Vec::new();
-        let records = segment
-            .records
-            .iter()
-            .skip((self.next() - segment.first) as usize);
-        for (index, bytes) in (self.next()..).zip(records).take(limit) {
-            let entry = record::decode(index, bytes)
-                .map_err(|problem| wrong(format!("log entry {index}: {problem}")))?;
+        for entry in segment.entries_from(self.next()).take(limit) {
+            let entry = entry?;
             if batch_of(&entry).is_some_and(|batch| batch.now > until.0) {
                 break;
             }
@@ -127,7 +167,11 @@ impl RollForward {
     /// The disk is full or fails.
     pub fn finish(self) -> Result<StateCopy, Error> {
         SnapshotStore::create(&self.folder)?;
-        StateCopy::of(SnapshotStore::open(&self.folder)?.copy(&self.state)?)
+        let last_commands = self.fingerprints.lock().before(self.next());
+        StateCopy::of(
+            SnapshotStore::open(&self.folder)?.copy(&self.state)?,
+            last_commands,
+        )
     }
 }
 

@@ -109,6 +109,11 @@ impl LogStore {
         self.inner.read(start, u64::MAX, APPLY_BYTES)
     }
 
+    /// The entry at `index`, if the log holds it. Blocks on the disk.
+    pub(crate) fn entry(&self, index: u64) -> io::Result<Option<Entry>> {
+        Ok(self.inner.read(index, index + 1, APPLY_BYTES)?.pop())
+    }
+
     async fn entries(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
         if let Found::Entries(entries) = self.inner.read_memory(start, end, limit) {
             return Ok(entries);

@@ -142,4 +142,6 @@ features! {
     CatalogBaselines since 9: "rehearsals at a standby, and `site resolve` narrows only where rights were changed",
     /// A site pair remembers the history window that it replaces.
     SiteWindows since 9: "a promoted site gets its own history windows back",
+    /// Log files name the entry before their first, and snapshots their last entry.
+    LinkedBackups since 10: "backup files name their predecessor, so that no restore mixes two histories",
 }
