@@ -1020,7 +1020,7 @@ pub const CATALOGUE: &[Metric] = &[
     gauge(PROCESS_OPEN_FDS, &[], "Open file descriptors."),
     gauge(PROCESS_MAX_FDS, &[], "Maximum number of open file descriptors."),
     gauge(PROCESS_THREADS, &[], "Threads."),
-    gauge(PROCESS_CPU_SECONDS, &[], "CPU time used by the process."),
+    counter(PROCESS_CPU_SECONDS, &[], "CPU time used by the process."),
     gauge(PROCESS_START_TIME, &[], "Process start time as a Unix timestamp."),
 ];
 
@@ -1124,7 +1124,7 @@ mod tests {
         let names: BTreeSet<_> = CATALOGUE.iter().map(|metric| metric.name).collect();
         assert_eq!(names.len(), CATALOGUE.len());
         for Metric { name, kind, help, .. } in CATALOGUE {
-            let totals = matches!(kind, Kind::Counter) || *name == PROCESS_CPU_SECONDS;
+            let totals = matches!(kind, Kind::Counter);
             assert_eq!(name.ends_with("_total"), totals, "{name}");
             assert!(help.ends_with('.'), "{name}");
             if let Kind::Histogram(buckets) = kind {

@@ -61,8 +61,7 @@ impl Metrics {
     pub fn render(&self) -> String {
         process::observe();
         let ended = format!(" {}\n", node_common::ENDED_GAUGE);
-        self.0
-            .render()
+        process::with_cpu_time(&self.0.render())
             .split_inclusive('\n')
             .filter(|line| !line.ends_with(&ended))
             .collect()
@@ -117,6 +116,25 @@ mod tests {
     }
 
     #[test]
+    fn cpu_time_is_a_counter_with_fractions() {
+        let recorder = builder().unwrap().build_recorder();
+        let exported = Metrics(recorder.handle());
+        let text = metrics::with_local_recorder(&recorder, || {
+            start_at_zero();
+            exported.render()
+        });
+        let name = names::PROCESS_CPU_SECONDS;
+        let lines: Vec<_> = text.lines().filter(|line| line.contains(name)).collect();
+        assert_eq!(lines.len(), 2, "{text}");
+        assert_eq!(lines[0], format!("# TYPE {name} counter"));
+        let (_, value) = lines[1].split_once(' ').unwrap();
+        assert!(
+            value.contains('.') && value.parse::<f64>().unwrap() > 0.0,
+            "{value}"
+        );
+    }
+
+    #[test]
     fn ended_gauge_is_hidden_until_set_again() {
         let recorder = builder().unwrap().build_recorder();
         let exported = Metrics(recorder.handle());
@@ -149,11 +167,7 @@ mod tests {
             text.contains("s3o_request_duration_seconds_bucket{method=\"GET\",le=\"0.001\"} 0"),
             "{text}"
         );
-        for name in [
-            names::PROCESS_RESIDENT_MEMORY,
-            names::PROCESS_OPEN_FDS,
-            names::PROCESS_CPU_SECONDS,
-        ] {
+        for name in [names::PROCESS_RESIDENT_MEMORY, names::PROCESS_OPEN_FDS] {
             assert!(text.contains(&format!("\n{name} ")), "{name}: {text}");
         }
     }

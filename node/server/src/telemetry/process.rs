@@ -26,8 +26,15 @@ pub(super) fn observe() {
     if let Some(limit) = getrlimit(Resource::Nofile).current {
         gauge!(names::PROCESS_MAX_FDS).set(limit as f64);
     }
+}
+
+/// Writes the CPU time into the rendered metrics, where its counter is zero. The recorder's counters are integers, and
+/// whole seconds are too coarse for `rate()`.
+pub(super) fn with_cpu_time(rendered: &str) -> String {
+    let name = names::PROCESS_CPU_SECONDS;
     let time = clock_gettime(ClockId::ProcessCPUTime);
-    gauge!(names::PROCESS_CPU_SECONDS).set(time.tv_sec as f64 + time.tv_nsec as f64 / 1e9);
+    let seconds = time.tv_sec as f64 + time.tv_nsec as f64 / 1e9;
+    rendered.replacen(&format!("\n{name} 0\n"), &format!("\n{name} {seconds:.6}\n"), 1)
 }
 
 /// Says when the process started and what it is; these do not change.
