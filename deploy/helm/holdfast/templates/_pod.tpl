@@ -6,6 +6,13 @@
 {{- $maintenance := and $cluster .Values.cluster.maintenance -}}
 {{- $needsTmp := true -}}
 {{- range .Values.extraVolumeMounts }}{{ if eq (clean .mountPath) "/tmp" }}{{ $needsTmp = false }}{{ end }}{{ end -}}
+{{- /* Without --cert, the proxy reads its certificate from /etc/s3proxy/certs. */ -}}
+{{- $certificateVolumes := list -}}
+{{- range .Values.extraVolumeMounts -}}
+  {{- if regexMatch "^/etc/s3proxy(/certs(/s3proxy[.](crt|key))?)?$" (clean .mountPath) -}}
+    {{- $certificateVolumes = append $certificateVolumes .name -}}
+  {{- end -}}
+{{- end -}}
 metadata:
   labels: {{- merge (include "holdfast.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 4 }}
     {{- if .gateway }}
@@ -48,7 +55,7 @@ spec:
         - --config=/etc/holdfast/config/holdfast.yaml
         {{- else }}
         - --users=/etc/holdfast/config/holdfast.yaml
-        {{- if not (or $tls (regexMatch "(^| )--?(no-tls|cert)" (join " " .Values.args))) }}
+        {{- if not (or $tls $certificateVolumes (regexMatch "(^| )--?(no-tls|cert)" (join " " .Values.args))) }}
         - --no-tls
         {{- end }}
         {{- range .Values.args }}
@@ -138,5 +145,10 @@ spec:
           {{- end }}
           {{- end }}
     {{- end }}
-    {{- with .Values.extraVolumes }}{{ toYaml . | nindent 4 }}{{ end }}
+    {{- range $volume := .Values.extraVolumes }}
+    {{- $source := or $volume.secret $volume.projected }}
+    {{- /* Holdfast refuses a private key with Kubernetes' default mode, 0644. */}}
+    {{- if and $source (not $cluster) (has $volume.name $certificateVolumes) }}{{ $_ := merge $source (dict "defaultMode" 288) }}{{ end }}
+    {{- list $volume | toYaml | nindent 4 }}
+    {{- end }}
 {{- end }}
