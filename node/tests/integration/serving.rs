@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::TcpStream;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::support::{Manager, file, free_address, get, output, served};
@@ -109,6 +110,24 @@ fn a_reload_changes_the_level_of_the_log_and_a_broken_file_changes_nothing() {
         "{log}"
     );
     assert!(log.contains("expected a section (a mapping of keys)"), "{log}");
+}
+
+#[test]
+fn the_unit_reloads_with_only_a_shell() {
+    let unit = include_str!("../../../deploy/package/holdfast.service");
+    let script = unit
+        .lines()
+        .find_map(|line| line.strip_prefix("ExecReload=/bin/sh -c '")?.strip_suffix('\''))
+        .unwrap();
+    let folder = TempDir::new().unwrap();
+    let manager = Manager::in_folder(&folder);
+    let mut running = manager.serve(&folder, &file(&folder, &served(&folder)), &[]);
+    manager.until("READY=1");
+    let script = script.replace("${MAINPID}", &running.child().id().to_string());
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", &script]).env("PATH", folder.path());
+    assert!(shell.status().unwrap().success());
+    manager.until("RELOADING=1");
 }
 
 #[test]
