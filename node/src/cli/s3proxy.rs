@@ -81,17 +81,14 @@ impl S3ProxyArgs {
                 .get(name)
                 .is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true"))
         };
-        let scheme = if is_on("S3PROXY_INSECURE") {
-            "http"
-        } else {
-            "https"
-        };
+        let host = self.host.as_deref().unwrap_or_default();
+        let endpoint = endpoint(host, is_on("S3PROXY_INSECURE"));
         let level = ["debug", "info", "warn", "error"][(self.level.clamp(-1, 2) + 1) as usize];
         let mut config = json!({
             "server": {"listen_addr": SocketAddr::new(self.ip, self.port)},
             "logging": {"level": level},
             "master_credentials": {
-                "endpoint": format!("{scheme}://{}", self.host.as_deref().unwrap_or_default()),
+                "endpoint": endpoint,
                 "region": self.region,
                 "access_key": "${AWS_ACCESS_KEY_ID}",
                 "secret_key": "${AWS_SECRET_ACCESS_KEY}",
@@ -133,5 +130,31 @@ impl S3ProxyArgs {
             .environment(move |name| variables.get(name).cloned())
             .text("the environment", &config.to_string());
         self.users.iter().fold(loader, |loader, file| loader.file(file))
+    }
+}
+
+/// The provider's URL. A scheme in `host` takes precedence over `S3PROXY_INSECURE`.
+fn endpoint(host: &str, is_insecure: bool) -> String {
+    if host.contains("://") {
+        return host.to_owned();
+    }
+    let scheme = if is_insecure { "http" } else { "https" };
+    format!("{scheme}://{host}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_host_may_have_a_scheme() {
+        for (host, is_insecure, expected) in [
+            ("store:9000", false, "https://store:9000"),
+            ("store:9000", true, "http://store:9000"),
+            ("http://store:9000", false, "http://store:9000"),
+            ("https://store", true, "https://store"),
+        ] {
+            assert_eq!(endpoint(host, is_insecure), expected);
+        }
     }
 }
