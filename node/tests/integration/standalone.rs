@@ -211,7 +211,11 @@ fn a_foreign_directory_is_untouched() {
     fs::create_dir(folder.path().join(".minio.sys")).unwrap();
     assert!(refusal(&folder, &[KEY, SECRET]).contains("docs/guides/switching.md"));
     fs::rename(folder.path().join(".minio.sys"), folder.path().join("other")).unwrap();
-    assert!(refusal(&folder, &[KEY, SECRET]).contains("empty directory"));
+    let message = refusal(&folder, &[KEY, SECRET]);
+    assert!(
+        message.contains("empty directory") && message.contains("HOLDFAST_BUCKETS"),
+        "{message}"
+    );
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
 }
 

@@ -109,7 +109,8 @@ fn require_empty(dir: &Path) -> io::Result<()> {
         if name != unfinished_marker.as_str() && !OF_THE_VOLUME.iter().any(|known| name == *known) {
             return Err(io::Error::other(format!(
                 "it holds files that `serve DIR` did not create, such as {:?}. Choose an empty directory, or use \
-                 --config for a node that has a configuration. Copy the data of another program through S3",
+                 --config for a node that has a configuration. Name buckets in HOLDFAST_BUCKETS instead of creating \
+                 directories, and copy the data of another program through S3",
                 name.to_string_lossy()
             )));
         }
