@@ -290,7 +290,7 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
             ..
         }) => {
             let node = Standalone::prepare(&dir, &address)?;
-            let used = node.copied_variables;
+            let used = node.copied_variables.clone();
             serve::serve(&used, move || node.loader())?;
         }
         Command::Serve(ServeArgs { s3proxy, .. }) => serve::serve(&[], move || s3proxy.loader())?,

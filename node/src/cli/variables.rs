@@ -2,6 +2,8 @@
 
 use node_config::{FileSource, Warning};
 
+use super::standalone::DOMAIN;
+
 const PREFIXES: [&str; 2] = ["HOLDFAST_", "MINIO_"];
 /// Read elsewhere in this program. A container sets those of `holdfast admin` for the node too.
 const USED_ELSEWHERE: [&str; 6] = [
@@ -26,10 +28,17 @@ pub(super) fn unused(file: &FileSource, also_used: &[&str]) -> Option<Warning> {
         .filter(|name| PREFIXES.into_iter().any(|prefix| name.starts_with(prefix)) && !is_used(name.as_str()))
         .collect();
     names.sort();
+    let hint = if names.iter().any(|name| name == DOMAIN) {
+        format!(
+            ". Only `serve DIR` reads {DOMAIN}, as one host name without a port; a file sets server.domain"
+        )
+    } else {
+        String::new()
+    };
     (!names.is_empty()).then(|| Warning {
         path: String::new(),
         message: format!(
-            "these variables have no effect: {}; see docs/reference/deployment.md for those that do",
+            "these variables have no effect: {}; see docs/reference/deployment.md for those that do{hint}",
             names.join(", ")
         ),
     })

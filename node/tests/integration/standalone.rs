@@ -161,6 +161,74 @@ fn a_copied_or_moved_folder_uses_its_own_objects() {
     }
 }
 
+#[test]
+fn minio_domain_names_buckets_by_host() {
+    let folder = TempDir::new().unwrap();
+    let manager = Manager::in_folder(&folder);
+    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let address = free_address();
+    let start = |domain: &str| {
+        let mut command = holdfast(&["serve", &path("data"), "--address", &address.to_string()]);
+        command.env("NOTIFY_SOCKET", path("notify"));
+        command.envs([
+            KEY,
+            SECRET,
+            ("HOLDFAST_BUCKETS", "photos"),
+            ("MINIO_DOMAIN", domain),
+        ]);
+        let running = Running::spawn(&mut command);
+        manager.until("READY=1");
+        running
+    };
+    let stop = |mut running: Running| {
+        running.signal("TERM");
+        running.end().2
+    };
+    let lists_photos = |host: &str| {
+        let mut curl = Command::new("curl");
+        curl.args(["--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3"]);
+        curl.args(["--user", &format!("{}:{}", KEY.1, SECRET.1)]);
+        curl.args(["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]);
+        curl.args([
+            "--connect-to",
+            &format!("::{address}"),
+            &format!("http://{host}/"),
+        ]);
+        let response = String::from_utf8(curl.output().unwrap().stdout).unwrap();
+        response.contains("<ListBucketResult")
+    };
+    let settings = |arguments: &[&str]| {
+        let metadata = path("data/metadata");
+        output(&[&["admin", "--data-dir", metadata.as_str(), "settings"], arguments].concat())
+    };
+    let apply = |text: String| {
+        fs::write(path("settings.yaml"), text).unwrap();
+        settings(&["apply", &path("settings.yaml")])
+    };
+
+    let running = start("First.test");
+    assert!(lists_photos("photos.first.test"));
+    let (_, shown, _) = settings(&["show"]);
+    let (_, _, errors) = apply(shown.replace("first.test", "other.test"));
+    assert!(errors.contains("MINIO_DOMAIN"), "{errors}");
+    let entry = shown.lines().find(|line| line.contains("photos")).unwrap();
+    let (code, _, errors) = apply(shown.replace(entry, "  - {name: photos, versioning: enabled}"));
+    assert_eq!(code, Some(0), "{errors}");
+    let log = stop(running);
+    assert!(!log.contains("no effect"), "{log}");
+
+    // The variable also applies to settings that an admin has changed.
+    let running = start("second.test");
+    assert!(lists_photos("photos.second.test"));
+    stop(running);
+
+    let log = stop(start("one.test,two.test"));
+    assert!(
+        log.contains("no effect: MINIO_DOMAIN") && log.contains("server.domain"),
+        "{log}"
+    );
+}
+
 fn refusal(folder: &TempDir, environment: &[(&str, &str)]) -> String {
     let mut command = holdfast(&[
         "serve",

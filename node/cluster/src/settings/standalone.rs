@@ -1,5 +1,5 @@
-//! The settings of `holdfast serve DIR`: the environment's key pair, buckets and encryption apply on top of what an
-//! admin has set.
+//! The settings of `holdfast serve DIR`: the environment's key pair, buckets, domain and encryption apply on top of
+//! what an admin has set.
 
 use node_config::{ClusterSettings, EncryptionMode, FileSource};
 use raft_machine::{Fault, queries};
@@ -43,10 +43,14 @@ fn encrypts(settings: &ClusterSettings) -> bool {
     settings.encryption.mode == EncryptionMode::On
 }
 
-/// Sets the root user's key pair, adds the missing buckets, and turns encryption on if there is a master key.
+/// Sets the root user's key pair and any domain, adds the missing buckets, and turns encryption on if there is a master
+/// key.
 pub(super) fn overlay(settings: &mut Json, source: &FileSource) {
     if source.cluster_keys["encryption"]["enabled"].as_bool() == Some(true) {
         settings["encryption"]["enabled"] = true.into();
+    }
+    if let Some(domain) = source.cluster_keys["server"]["domain"].as_str() {
+        settings["server"]["domain"] = domain.into();
     }
 
     let root = &source.cluster_keys["users"][0];
@@ -77,8 +81,8 @@ fn items(settings: &Json, key: &str) -> Vec<Json> {
     settings[key].as_array().cloned().unwrap_or_default()
 }
 
-/// Refuses a change of the root user's key pair or of encryption, which the next start would undo, and of that user's
-/// name, by which a rotation finds the old pair. `own` are the settings that this node has loaded.
+/// Refuses a change of the root user's key pair, the domain or encryption, which the next start would undo, and of
+/// that user's name, by which a rotation finds the old pair. `own` are the settings that this node has loaded.
 pub fn check_root(own: &ClusterSettings, new: &ClusterSettings) -> Result<(), &'static str> {
     let Some(root) = own.users.first().filter(|_| own.file.is_standalone) else {
         return Ok(());
@@ -88,6 +92,9 @@ pub fn check_root(own: &ClusterSettings, new: &ClusterSettings) -> Result<(), &'
             "`serve DIR` encrypts while HOLDFAST_MASTER_KEY_FILE is set; keep `encryption.enabled: true`, or \
                     move to a configuration file",
         );
+    }
+    if own.domain.is_some() && own.domain != new.domain {
+        return Err("`serve DIR` takes `server.domain` from MINIO_DOMAIN; change or unset that variable");
     }
     let is_kept = new.users.iter().any(|user| {
         user.name == root.name

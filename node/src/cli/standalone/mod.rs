@@ -9,7 +9,7 @@ use folder::Folder;
 pub(super) use folder::restore_secret;
 use node_cluster::attachment::standalone_disk::{DISK, METADATA, OBJECTS};
 use node_config::protection::Protection;
-use node_config::{Loader, Problem, Secret, merge};
+use node_config::{Loader, Problem, Secret, is_host_name, merge};
 use node_server::lifecycle::AssembleError as Error;
 use serde_json::{Value as Json, json};
 
@@ -24,13 +24,15 @@ const DOCKER_SECRETS: &str = "/run/secrets";
 const MAX_KEY_FILE_BYTES: u64 = 4096;
 const BUCKET_LISTS: [&str; 2] = ["HOLDFAST_BUCKETS", "MINIO_DEFAULT_BUCKETS"];
 const MASTER_KEY_FILE: &str = "HOLDFAST_MASTER_KEY_FILE";
+/// Sets `server.domain`.
+pub(super) const DOMAIN: &str = "MINIO_DOMAIN";
 
 pub(super) struct Standalone {
     /// Refers to the key pair as `${VAR}`, so it holds no secret.
     config: String,
     pair: [KeyVariable; 2],
     /// The variables whose values were copied into `config`.
-    pub(super) copied_variables: [&'static str; 2],
+    pub(super) copied_variables: Vec<&'static str>,
 }
 
 /// The access key or its secret, with the variable that gave it.
@@ -75,10 +77,16 @@ impl Standalone {
             merge(&mut config, &Protection::recommended().into_file());
         }
         config["encryption"] = encryption()?;
+        let mut copied_variables = vec![list, MASTER_KEY_FILE];
+        // MinIO also takes a list or a port. Such a value gets the warning about unused variables, and the node starts.
+        if let Some(domain) = variable(DOMAIN).filter(|domain| is_host_name(domain)) {
+            config["server"]["domain"] = domain.to_ascii_lowercase().into();
+            copied_variables.push(DOMAIN);
+        }
         let node = Self {
             config: config.to_string(),
             pair,
-            copied_variables: [list, MASTER_KEY_FILE],
+            copied_variables,
         };
         if let Err(problems) = node.loader().load() {
             let lines: Vec<_> = problems
