@@ -1,6 +1,8 @@
 //! Startup steps of the Raft node: open the data directory, enter the cluster, open a session and register.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,8 +17,8 @@ use node_server::lifecycle::{AssembleError, Failure};
 use node_storage::metadata::Metadata;
 use node_storage::replicas::Backends;
 use raft::{
-    CompactionLimits, Condition, Fatal, MetadataHandle, NodeOptions, OpenOptions, OpenSessionError, Peering,
-    Session, SessionOptions, Store, Witness,
+    CompactionLimits, Condition, Damage, Fatal, MetadataHandle, NodeOptions, OpenOptions, OpenSessionError,
+    Peering, Session, SessionOptions, Store, Witness,
 };
 use raft_machine::queries;
 use raft_types::commands::RegisterNode;
@@ -47,10 +49,11 @@ pub(super) async fn open_store(
     };
     let path = options.path.clone();
     raft_time::spawn_blocking(move || node_cluster::ballast::release_if_needed(&path)).await?;
-    let mut store = match peering {
-        Some(peering) => Store::open_or_heal(options, peering, out_of_service).await?,
-        None => raft_time::spawn_blocking(move || Store::open(options)).await??,
+    let opened = match peering {
+        Some(peering) => Store::open_or_heal(options, peering, out_of_service).await,
+        None => raft_time::spawn_blocking(move || Store::open(options)).await?,
     };
+    let mut store = opened.map_err(|error| with_remedy(error, &local.data_dir))?;
     if let Some(limit) = local.settings().max_round_trip {
         store.set_max_round_trip(limit);
     }
@@ -64,6 +67,33 @@ pub(super) async fn open_store(
     // RocksDB's own LOG has only the size at which the database was opened.
     tracing::info!(bytes = size, "applied metadata.block_cache_size");
     Ok(store)
+}
+
+/// Names `data_dir` and the remedy if this process has no access to the directory.
+fn with_remedy(error: raft::Error, data_dir: &Path) -> AssembleError {
+    const DENIED: [ErrorKind; 2] = [ErrorKind::PermissionDenied, ErrorKind::ReadOnlyFilesystem];
+    let cause = match &error {
+        raft::Error::Io { source, .. } if DENIED.contains(&source.kind()) => error.to_string(),
+        // The database is intact, so leave out the advice to restore it.
+        raft::Error::Damaged {
+            damage: Damage::Database { database, message },
+            ..
+        } if message.contains("Permission denied") => {
+            format!("cannot open the {database} database: {message}")
+        }
+        _ => return error.into(),
+    };
+    let user = rustix::process::geteuid().as_raw();
+    let remedy = if data_dir.is_dir() {
+        format!(
+            "uid {user} must be able to write to data_dir and all files in it. If the node has run as another user, \
+             run `chown -R {user}` on {} and on the node's disks",
+            data_dir.display()
+        )
+    } else {
+        format!("set data_dir to a directory that uid {user} can write to")
+    };
+    format!("{cause}; {remedy}. Under systemd, the directory must be in the unit's ReadWritePaths").into()
 }
 
 /// The checks that run only when this node is about to create a cluster.
@@ -224,5 +254,44 @@ pub(super) async fn open_session(handle: &MetadataHandle) -> Result<Session, Ope
             }
             opened => return opened,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn denied_access_names_data_dir_and_the_remedy() {
+        let folder = tempfile::tempdir().unwrap();
+        let missing = folder.path().join("missing");
+        let failed = |kind: ErrorKind| raft::Error::Io {
+            action: "create",
+            path: missing.clone(),
+            source: kind.into(),
+        };
+        let unreadable = raft::Error::Damaged {
+            path: folder.path().to_owned(),
+            damage: Damage::Database {
+                database: "log",
+                message: "IO error: While opening a file: CURRENT: Permission denied".to_owned(),
+            },
+        };
+        for (error, data_dir, remedy) in [
+            (
+                failed(ErrorKind::ReadOnlyFilesystem),
+                missing.as_path(),
+                "set data_dir",
+            ),
+            (failed(ErrorKind::PermissionDenied), folder.path(), "chown -R"),
+            (unreadable, folder.path(), "chown -R"),
+        ] {
+            let message = with_remedy(error, data_dir).to_string();
+            assert!(
+                message.contains(remedy) && !message.contains("restore"),
+                "{message}"
+            );
+        }
+        assert!(with_remedy(failed(ErrorKind::StorageFull), &missing).is::<raft::Error>());
     }
 }

@@ -305,7 +305,11 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
                 return Err(problems.clone().into());
             }
             ownership::check(&file, &config)?;
-            if let Some(note) = protection::note(&config) {
+            let notes = [
+                ownership::default_directory_note(&config),
+                protection::note(&config),
+            ];
+            for note in notes.into_iter().flatten() {
                 eprintln!("holdfast: note: {note}");
             }
             print_line("ok")?;

@@ -1,10 +1,26 @@
-//! Finds the files that root can read but the service cannot.
+//! Finds the files that root can use but the service cannot, and keeps root from creating more of them.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use node_config::{Config, MasterKeySource};
 use node_server::lifecycle::AssembleError;
+
+/// The only directory for data that the packaged systemd unit can write to.
+const STATE_DIRECTORY: &str = "/var/lib/holdfast";
+
+/// Warns before the first start if `data_dir` defaults to a place beside s3-orchestrator's database.
+pub(super) fn default_directory_note(Config { node, cluster }: &Config) -> Option<String> {
+    let is_chosen = cluster.file.node_keys.get("data_dir").is_some();
+    let is_settled = is_chosen || node.data_dir.starts_with(STATE_DIRECTORY) || node.data_dir.exists();
+    (!is_settled).then(|| {
+        format!(
+            "data_dir defaults to {}, beside database.path. The packaged systemd unit cannot write there: for it, set \
+             `data_dir: {STATE_DIRECTORY}`",
+            node.data_dir.display()
+        )
+    })
+}
 
 /// The service user is taken to be the owner of the data directory. A file that a group may read passes, because that
 /// user's groups are not known.

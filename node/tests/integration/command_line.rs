@@ -162,6 +162,18 @@ fn a_node_whose_backend_is_missing_does_not_start_and_names_the_key() {
 }
 
 #[test]
+fn the_check_names_a_default_data_dir_beside_the_database() {
+    let folder = TempDir::new().unwrap();
+    let database = format!("database: {{path: {}/data.db}}\n", folder.path().display());
+    let note = format!("data_dir defaults to {}/holdfast,", folder.path().display());
+    for (more, is_noted) in [("", true), ("data_dir: /srv/metadata\n", false)] {
+        let path = file(&folder, &format!("{WHOLE}{database}{more}"));
+        let (code, _, words) = output(&["config", "check", &path]);
+        assert_eq!((code, words.contains(&note)), (Some(0), is_noted), "{words}");
+    }
+}
+
+#[test]
 fn undecided_encryption_refuses_only_a_new_cluster() {
     let folder = TempDir::new().unwrap();
     let manager = Manager::in_folder(&folder);
