@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use node_config::{Config, MasterKeySource};
+use node_config::{Config, MasterKeySource, NodeConfig, Problem};
 use node_server::lifecycle::AssembleError;
 
 /// The only directory for data that the packaged systemd unit can write to.
@@ -20,6 +20,27 @@ pub(super) fn default_directory_note(Config { node, cluster }: &Config) -> Optio
             node.data_dir.display()
         )
     })
+}
+
+/// Refuses root on a node that another user has run, because that user could not read the new files.
+///
+/// A first start passes: containers often run as root on a volume of another user.
+pub(super) fn refuse_root(node: &NodeConfig) -> Option<Problem> {
+    if !rustix::process::geteuid().is_root() || node.pass_through.is_some() {
+        return None;
+    }
+    let owner = node.data_dir.join("LOCK").metadata().ok()?.uid();
+    // Some file systems give root's files to another user, such as NFS with `root_squash`.
+    let probe = || tempfile::tempfile_in(&node.data_dir)?.metadata();
+    if owner == 0 || probe().is_ok_and(|file| file.uid() == owner) {
+        return None;
+    }
+    let message = format!(
+        "uid {owner} runs the node in {}, and could not read files that root writes. Start it as that user. To change \
+         to root for good, run `chown -R 0` on that directory and on the node's disks",
+        node.data_dir.display()
+    );
+    Some(Problem::new("data_dir", message))
 }
 
 /// The service user is taken to be the owner of the data directory. A file that a group may read passes, because that

@@ -13,7 +13,7 @@ use node_server::telemetry::{LogError, Logs, Metrics, MetricsError, RequestLog, 
 
 use super::demo::nodes::live_no_longer_than;
 use super::demo::{Demo, Place};
-use super::{print_line, variables};
+use super::{ownership, print_line, variables};
 use crate::assembly::{NodeAssembly, PassThroughAssembly, Sizes};
 
 /// How long process exit waits for blocked threads.
@@ -58,7 +58,7 @@ pub(super) fn serve(
     used_variables: &[&str],
     loader: impl Fn() -> Loader + Send + Sync + 'static,
 ) -> Result<(), StartError> {
-    let mut loaded = loader().load_here(taken_ports)?;
+    let mut loaded = loader().load_here(local_problems)?;
     loaded
         .warnings
         .extend(protection::undecided_encryption(&loaded.config));
@@ -67,6 +67,13 @@ pub(super) fn serve(
         .extend(variables::unused(&loaded.config.cluster.file, used_variables));
     let reload: Reload = Arc::new(move || loader().load());
     start(loaded, reload, |_| {})
+}
+
+/// What keeps the node from starting on this machine, as this user.
+fn local_problems(node: &NodeConfig) -> Vec<Problem> {
+    let mut problems = taken_ports(node);
+    problems.extend(ownership::refuse_root(node));
+    problems
 }
 
 /// Reports each listen address that cannot be bound, by its configuration key.
@@ -89,7 +96,9 @@ fn taken_ports(node: &NodeConfig) -> Vec<Problem> {
 
 /// Runs the only node of a demo, and says `ready` on standard output.
 pub(super) fn demo(demo: Demo) -> Result<(), StartError> {
-    let loaded = demo.loader(1).load_here(|_| Vec::new())?;
+    let loaded = demo
+        .loader(1)
+        .load_here(|node| Vec::from_iter(ownership::refuse_root(node)))?;
     let welcome = demo.welcome(&loaded);
     let data = demo.data().to_owned();
     let reload: Reload = Arc::new(move || demo.loader(1).load());
@@ -112,7 +121,9 @@ pub(super) fn demo(demo: Demo) -> Result<(), StartError> {
 /// Runs one of several nodes of a demo, and says on standard output where it serves.
 pub(super) fn demo_node(demo: Demo, number: u32, parent: i32) -> Result<(), StartError> {
     live_no_longer_than(parent).map_err(StartError::Parent)?;
-    let loaded = demo.loader(number).load_here(|_| Vec::new())?;
+    let loaded = demo
+        .loader(number)
+        .load_here(|node| Vec::from_iter(ownership::refuse_root(node)))?;
     let reload: Reload = Arc::new(move || demo.loader(number).load());
     start(loaded, reload, |address| {
         if let Err(error) = print_line(&address.to_string()) {

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::fs::chown;
 use std::process::Command;
 
 use crate::support::{Manager, Running, free_address, holdfast, output};
@@ -285,6 +286,34 @@ fn a_foreign_directory_is_untouched() {
         "{message}"
     );
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
+}
+
+#[test]
+fn root_does_not_start_the_node_of_another_user() {
+    // Only root is refused, and only root can give a file away.
+    if !rustix::process::geteuid().is_root() {
+        return;
+    }
+    let folder = TempDir::new().unwrap();
+    let sockets = TempDir::new().unwrap();
+    let manager = Manager::in_folder(&sockets);
+    chown(&folder, Some(1), None).unwrap();
+    let mut command = holdfast(&[
+        "serve",
+        folder.path().to_str().unwrap(),
+        "--address",
+        "127.0.0.1:0",
+    ]);
+    command.env("NOTIFY_SOCKET", sockets.path().join("notify"));
+    let mut running = Running::spawn(command.envs([KEY, SECRET]));
+    manager.until("READY=1");
+    running.signal("TERM");
+    running.end();
+
+    chown(folder.path().join("metadata/LOCK"), Some(1), None).unwrap();
+    let mut running = Running::spawn(&mut command);
+    running.until_logged("data_dir: uid 1 runs the node");
+    assert_eq!(running.end().0, Some(1));
 }
 
 #[test]

@@ -40,7 +40,10 @@ impl Folder {
             match error.kind() {
                 io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
                     let user = rustix::process::geteuid().as_raw();
-                    format!("{problem}; it must be mounted read-write, and writable by uid {user}")
+                    format!(
+                        "{problem}; it must be mounted read-write, and writable by uid {user}. If the node has run as \
+                         another user, run `chown -R {user}` on it"
+                    )
                 }
                 _ => problem,
             }
