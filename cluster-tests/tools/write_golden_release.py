@@ -23,7 +23,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from golden_release import level5, level6, level7, level8
+from golden_release import level5, level6, level7, level8, level9
 from golden_release.node import HERE, Node
 
 FIXTURES = Path(__file__).resolve().parent.parent / "golden/releases"
@@ -31,6 +31,7 @@ LEVELS = {
     "0.3.0": [level5, level6],
     "0.4.0": [level5, level6, level7],
     "0.5.0": [level5, level6, level7, level8],
+    "0.6.0": [level5, level6, level7, level8, level9],
 }
 
 
@@ -53,6 +54,8 @@ def populate(node: Node, levels: list[ModuleType]) -> dict[str, Any]:
         level8.link_keys()
 
     old_config = config | {"encryption": {"enabled": True, "master_key_file": f"{HERE}/old.key"}}
+    if level9 in levels:
+        level9.restore(node, old_config)
     with node.serving(old_config) as process:
         process.terminate()
         process.wait(60)
@@ -89,8 +92,10 @@ def main(binary: str, version: str) -> None:
         sys.exit(f"{archive} exists; a release's fixture must not change")
     if version not in LEVELS or socket.gethostname() != "golden":
         sys.exit(__doc__)
-    with tempfile.TemporaryDirectory() as directory:
-        node = Node(Path(binary).resolve(), Path(directory))
+    with tempfile.TemporaryDirectory() as sites:
+        directory = Path(sites, "archived")
+        directory.mkdir()
+        node = Node(Path(binary).resolve(), directory)
         if version not in node.run("--version").split():
             sys.exit(f"{binary} is not release {version}; build it from that release's commit")
         os.chdir(directory)

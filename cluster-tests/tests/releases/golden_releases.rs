@@ -32,7 +32,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 enum Source {
     /// The data directory as a SIGKILL left it.
     DataDirectory,
-    /// The same with the state from before the first S3 request, so that every later command is replayed.
+    /// The same with an early state, so that every later command is replayed.
     RaftLog,
     BackupFile,
     AutomaticBackups,
@@ -61,6 +61,8 @@ struct Expected {
     pages: Vec<Page>,
     #[serde(default)]
     recoveries: Vec<Recovery>,
+    /// The counter of the archive's incarnation, unless it is the first.
+    incarnation: Option<u32>,
 }
 
 /// A page of a website.
@@ -134,6 +136,7 @@ macro_rules! releases {
 }
 
 releases! {
+    v0_6_0: "0.6.0",
     v0_5_0: "0.5.0",
     v0_4_0: "0.4.0",
     v0_3_0: "0.3.0",
@@ -194,7 +197,8 @@ async fn check_release(version: &str, source: Source) {
     node.client().delete("/transfers/imported").await.expect(204);
     admin(node, "import commit --bucket transfers --yes").await;
     if is_restored {
-        admin(node, "quarantine end 1 --yes").await;
+        let incarnation = expected.incarnation.unwrap_or(1);
+        admin(node, &format!("quarantine end {incarnation} --yes")).await;
     }
     let backends = fixture.backends();
     let backends: Vec<&Path> = backends.iter().map(PathBuf::as_path).collect();

@@ -14,6 +14,7 @@ from .node import HERE, WEBHOOK, Node, Request, wait_until
 
 # The archive keeps this address in its targets. No test listens on it.
 OTHER_SITE = "127.72.70.1:9933"
+OTHER_SITE_QUOTA = 32 << 10
 CONFIG = {
     "buckets": [{"name": "limited", "limits_only": True, "quota_bytes": 10}],
     "history": {"window": "24h"},
@@ -150,18 +151,22 @@ def replicate(bucket: str, primary: Node, standby: Node) -> None:
 
 @contextmanager
 def other_site(node: Node, address: str) -> Iterator[Node]:
-    """Runs a second cluster. It encrypts and knows the issuer, which a standby needs from level 8."""
+    """Runs a second cluster, which keeps its data beside the node's for the next call with this address.
+
+    It encrypts and knows the issuer, which a standby needs from level 8.
+    """
     config: dict[str, Any] = {key: level5.CONFIG[key] for key in ("data_dir", "server", "users", "logging")}
-    config["backends"] = [{"name": "disk", "type": "fs", "path": f"{HERE}/backend"}]
+    config["backends"] = [{"name": "disk", "type": "fs", "path": f"{HERE}/backend", "quota_bytes": OTHER_SITE_QUOTA}]
     config["encryption"] = {"enabled": True, "master_key_file": f"{HERE}/master.key"}
     config["oidc"] = level6.CONFIG["oidc"]
-    with tempfile.TemporaryDirectory() as directory:
-        Path(directory, "backend").mkdir()
-        Path(directory, "master.key").write_bytes(os.urandom(32))
-        other = Node(node.binary, Path(directory))
-        other.environment["S3_ADDR"] = address
-        with other.serving(config):
-            yield other
+    directory = node.directory.with_name(address)
+    if not directory.exists():
+        (directory / "backend").mkdir(parents=True)
+        (directory / "master.key").write_bytes(os.urandom(32))
+    other = Node(node.binary, directory)
+    other.environment["S3_ADDR"] = address
+    with other.serving(config):
+        yield other
 
 
 def write_replication(node: Node) -> None:

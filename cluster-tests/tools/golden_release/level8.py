@@ -132,11 +132,10 @@ def write_secrets(node: Node) -> None:
     node.admin_checks["keys inventory"] = "secrets kind name"
 
 
-def pair(primary: Node, standby: Node) -> None:
-    """Covers only later buckets, so that the others keep the behavior of their own level."""
-    exclusions = " ".join(f"--exclude {bucket['name']}" for bucket in primary.admin("buckets list"))
+def pair(primary: Node, standby: Node, excluded: list[str], invite_options: str = "") -> None:
+    exclusions = " ".join(f"--exclude {bucket}" for bucket in excluded)
     token = standby.directory / "token"
-    token.write_text(standby.run(f"admin --data-dir data site invite --endpoint http://{PAIRED_SITE}"))
+    token.write_text(standby.run(f"admin --data-dir data site invite --endpoint http://{PAIRED_SITE} {invite_options}"))
     endpoint = f"http://{primary.environment['S3_ADDR']}"
     primary.admin(f"site pair --endpoint {endpoint} --token-file {token} {exclusions} --yes")
 
@@ -150,7 +149,8 @@ def write_site_pair(node: Node) -> None:
     """Switches there and back, so that the log has the commands of both roles."""
     with other_site(node, PAIRED_SITE) as other:
         node.admin("jobs resume replicate-buckets")
-        pair(node, other)
+        # Covers only later buckets, so that the others keep the behavior of their own level.
+        pair(node, other, [bucket["name"] for bucket in node.admin("buckets list")])
         node.put("/paired")
         node.put("/paired?versioning", "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
         sent = node.put("/paired/sent", "sent").headers["x-amz-version-id"]

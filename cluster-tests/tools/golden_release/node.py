@@ -35,7 +35,8 @@ class Request:
     body: str = ""
     headers: dict[str, str] = field(default_factory=dict)
     key: tuple[str, str] = ROOT_KEY
-    status: int = 200
+    # `None` accepts any status.
+    status: int | None = 200
 
 
 @dataclass
@@ -98,20 +99,23 @@ class Node:
                 listener = listeners.enter_context(socket.create_server(("127.0.0.1", 0)))
                 self.environment[name] = f"127.0.0.1:{listener.getsockname()[1]}"
 
-    def run(self, arguments: str, status: int = 0) -> str:
+    def run(self, arguments: str, status: int | None = 0) -> str:
         command = [str(self.binary), *arguments.split()]
         result = subprocess.run(
             command, cwd=self.directory, env=self.environment, capture_output=True, text=True, timeout=120, check=False
         )
-        assert result.returncode == status, result
+        assert status in (None, result.returncode), result
         return result.stdout
 
-    def admin(self, arguments: str, status: int = 0) -> Any:
+    def admin(self, arguments: str, status: int | None = 0) -> Any:
         return json.loads(self.run(f"admin --data-dir data --json {arguments}", status) or "null")
+
+    def configure(self, config: dict[str, Any]) -> None:
+        (self.directory / "holdfast.yaml").write_text(json.dumps(config, indent=1))
 
     @contextmanager
     def serving(self, config: dict[str, Any]) -> Iterator[subprocess.Popen[bytes]]:
-        (self.directory / "holdfast.yaml").write_text(json.dumps(config, indent=1))
+        self.configure(config)
         command = [str(self.binary), "serve", "--config", "holdfast.yaml"]
         with subprocess.Popen(command, cwd=self.directory, env=self.environment) as process:
             try:
@@ -153,7 +157,7 @@ class Node:
             f"AWS4-HMAC-SHA256 Credential={key_id}/{scope}, SignedHeaders={names}, Signature={signature.hex()}"
         )
         response = self.exchange(request.method, request.target, request.body, headers)
-        assert response.status == request.status, (request, response)
+        assert request.status in (None, response.status), (request, response)
         return response
 
     def put(self, target: str, body: str = "", headers: dict[str, str] | None = None) -> Response:
