@@ -1,7 +1,6 @@
 //! Streams one blob to several backends concurrently.
 
 use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -130,26 +129,7 @@ impl<'a> FanOut<'a> {
         body: &mut B,
     ) -> Result<Option<Bytes>, BodyError> {
         let memory = self.memory;
-        let Some(loan) = &memory.loan else {
-            return body.next().await;
-        };
-        body.allow_read_ahead(loan.is_held());
-        loan.begin_wait();
-        let mut next = pin!(body.next());
-        let timely = match loan.time_left() {
-            Some(left) => timeout(left, &mut next).await.ok(),
-            None => None,
-        };
-        let piece = match timely {
-            Some(piece) => piece?,
-            None => {
-                loan.repay();
-                self.limit_replay();
-                next.await?
-            }
-        };
-        loan.end_wait(piece.as_ref().map_or(0, Bytes::len));
-        Ok(piece)
+        memory.receive(body, || self.limit_replay()).await
     }
 
     /// Frees a replay buffer that was borrowed. Failover then copies the replica of another disk.

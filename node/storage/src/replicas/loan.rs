@@ -1,11 +1,14 @@
 //! Memory that a body borrows while its client is fast (ADR 73). Nothing ever waits for it.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_s3::port::{BodyError, VerifiedBody};
+use bytes::Bytes;
 use node_backend::{BodyMemory, Taken};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::failover_memory::FailoverMemory;
 
@@ -119,6 +122,34 @@ pub struct WriteMemory {
 }
 
 impl WriteMemory {
+    /// Waits for the client's next piece. If that takes too long, repays the loan and calls `free_buffers`.
+    pub(crate) async fn receive<B: VerifiedBody>(
+        &self,
+        body: &mut B,
+        free_buffers: impl FnOnce() + Send,
+    ) -> Result<Option<Bytes>, BodyError> {
+        let Some(loan) = &self.loan else {
+            return body.next().await;
+        };
+        body.allow_read_ahead(loan.is_held());
+        loan.begin_wait();
+        let mut next = pin!(body.next());
+        let timely = match loan.time_left() {
+            Some(left) => timeout(left, &mut next).await.ok(),
+            None => None,
+        };
+        let piece = match timely {
+            Some(piece) => piece?,
+            None => {
+                loan.repay();
+                free_buffers();
+                next.await?
+            }
+        };
+        loan.end_wait(piece.as_ref().map_or(0, Bytes::len));
+        Ok(piece)
+    }
+
     /// Whether the write must do without its loan.
     pub(super) fn is_at_floor(&self) -> bool {
         self.loan.as_ref().is_some_and(|loan| !loan.is_held())

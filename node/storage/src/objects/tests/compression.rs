@@ -2,14 +2,16 @@
 
 use std::ops::Range;
 
+use api_s3::port::WriteConditions;
 use bytes::Bytes;
 use node_backend::fault::{Fault, KeyFilter, Rule, RuleId, When};
 use node_backend::{BodyMemory, ErrorKind, Operation};
 use node_common::CompressionSettings;
-use node_crypto::compression::{FRAME_LEN, MAX_CONTENT_LEN};
+use node_crypto::compression::{Compressor, FRAME_LEN, MAX_CONTENT_LEN};
 use raft_types::BucketName;
 use raft_types::records::BlobContent;
 
+use super::memory::{UPLOAD_FLOOR, until_in_use};
 use crate::objects::memory::BodyBudget;
 use crate::testing::{Options, TestBody, World, bytes, collect};
 
@@ -133,6 +135,43 @@ async fn compression_never_waits_for_memory() {
         assert!(world.get("k").await.unwrap() == body);
         world.finish().await;
     }
+}
+
+#[tokio::test]
+async fn slow_uploads_hold_only_their_floors_and_frames() {
+    let budget = BodyBudget::new(BodyMemory::new(64 << 20));
+    let world = World::with(Options {
+        budget: budget.clone(),
+        backends: 3,
+        ..Options::two_copies()
+    })
+    .await;
+    enable(&world);
+    let shrinking = text(3 * FRAME);
+    let first_frame = Compressor::new(3).compress(&shrinking[..FRAME]).unwrap();
+    // The body, the bytes sent before the pause, and the memory of its frames.
+    let cases = [
+        (bytes(1, 3 * FRAME), 1000, FRAME),
+        (bytes(1, 3 * FRAME), FRAME + 1000, 0),
+        (shrinking.clone(), FRAME + 1000, first_frame.len() + FRAME),
+    ];
+    for (content, sent, frames) in cases {
+        let (feeder, body) = TestBody::fed(content.len());
+        for piece in content[..sent].chunks(100_000) {
+            feeder.send(piece.to_vec());
+        }
+        let upload = world.begin_put("k", body, WriteConditions::default()).await;
+        until_in_use(&budget, UPLOAD_FLOOR + frames as u64).await;
+
+        feeder.send(content.slice(sent..));
+        drop(feeder);
+        upload.await.unwrap().unwrap();
+        let row = self::content(&world, "k");
+        assert_eq!(row.stored < row.size * 3 / 5, content == shrinking, "{row:?}");
+        assert!(world.get("k").await.unwrap() == content);
+        until_in_use(&budget, 0).await;
+    }
+    world.finish().await;
 }
 
 #[tokio::test]

@@ -22,7 +22,7 @@ type Put = tokio::task::JoinHandle<Result<StoredObject, Error>>;
 /// Longer than what is sealed in memory.
 const LONG: usize = 1 << 20;
 
-const UPLOAD_FLOOR: u64 = 384 << 10;
+pub(super) const UPLOAD_FLOOR: u64 = 384 << 10;
 const DOWNLOAD_FLOOR: u64 = 256 << 10;
 
 async fn world_with(memory: u64, wait: Duration) -> (World, BodyBudget) {
@@ -206,7 +206,7 @@ async fn sec_42_answers_that_nobody_takes_use_up_the_memory_and_no_more() {
     world.finish().await;
 }
 
-async fn until_in_use(budget: &BodyBudget, expected: u64) {
+pub(super) async fn until_in_use(budget: &BodyBudget, expected: u64) {
     until("the expected use of memory", || async {
         let held = budget.in_use();
         (held == expected)

@@ -1,6 +1,7 @@
 //! Compresses a body in memory before it is written, because backends need the stored length first.
 //!
 //! A frame may hold its bytes unchanged, so compression can stop after any frame. The rest of the body is then streamed.
+//! While it waits for the client, compression holds only the frames. It takes zstd's memory for one frame at a time.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use node_crypto::compression::{Compressor, FRAME_LEN, FrameIndex, MAX_CONTENT_LE
 use raft_types::BlobId;
 
 use crate::objects::gateway::Gateway;
-use crate::replicas::WriteError;
+use crate::replicas::{WriteError, WriteMemory};
 
 /// A body whose beginning may have been replaced by compressed frames. Its digests describe the client's bytes.
 pub(in crate::objects) struct FramedBody<B> {
@@ -31,6 +32,7 @@ impl Gateway {
         &self,
         user: &Arc<str>,
         body: &mut FramedBody<B>,
+        memory: &WriteMemory,
         settings: CompressionSettings,
     ) -> Result<Option<FrameIndex>, WriteError> {
         let length = body.length();
@@ -40,11 +42,10 @@ impl Gateway {
             "too_large"
         } else {
             let take = |bytes: u64| self.parts.budget.take_for_compression(user, bytes);
-            body.compress(Compressor::new(settings.level), take).await?;
-            if body.frames.is_empty() {
-                "no_memory"
-            } else {
+            if body.compress(settings.level, memory, take).await? {
                 "incompressible"
+            } else {
+                "no_memory"
             }
         };
         if body.saved == 0 {
@@ -67,43 +68,49 @@ impl<B: VerifiedBody> FramedBody<B> {
         }
     }
 
-    /// Compresses frames until the body ends, `take` grants no memory, or most frames did not shrink.
+    /// Compresses frames until the body ends or most frames did not shrink. Returns `false` if it stopped earlier,
+    /// because `take` granted no memory.
     async fn compress(
         &mut self,
-        mut compressor: Compressor,
+        level: i32,
+        memory: &WriteMemory,
         take: impl Fn(u64) -> Option<Taken> + Send + Sync,
-    ) -> Result<(), WriteError> {
+    ) -> Result<bool, WriteError> {
         let length = self.body.length();
-        let Some(workspace) = take(compressor.memory_for(length.min(FRAME_LEN))) else {
-            return Ok(());
-        };
         let mut unchanged = 0;
         for index in 0..length.div_ceil(FRAME_LEN) {
             let content_len = content_in(length, index);
-            let mut frame = self.read(content_len).await?;
+            let Some(mut grant) = take(content_len as u64) else {
+                return Ok(false);
+            };
+            let mut frame = self.read(content_len, memory).await?;
             if may_shrink(&frame) {
-                (compressor, frame) = compress_frame(compressor, frame).await?;
+                let compressor = Compressor::new(level);
+                let Some(workspace) = take(compressor.memory_for(content_len as u64)) else {
+                    self.frames.push_back(grant.attach(frame));
+                    return Ok(false);
+                };
+                frame = compress_frame(compressor, frame).await?;
+                drop(workspace);
+                grant = take(frame.len() as u64).unwrap_or(grant);
             }
             self.saved += (content_len - frame.len()) as u64;
             unchanged += usize::from(frame.len() == content_len);
-            let Some(memory) = take(frame.len() as u64) else {
-                self.frames.push_back(workspace.attach(frame));
-                return Ok(());
-            };
-            self.frames.push_back(memory.attach(frame));
+            self.frames.push_back(grant.attach(frame));
             if 2 * unchanged > self.frames.len() {
                 break;
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// The next `length` bytes, copied so that they do not keep the connection's buffers in memory.
-    async fn read(&mut self, length: usize) -> Result<Bytes, BodyError> {
+    async fn read(&mut self, length: usize, memory: &WriteMemory) -> Result<Bytes, BodyError> {
         let mut content = BytesMut::with_capacity(length);
         while content.len() < length {
             if self.rest.is_empty() {
-                self.rest = self.body.next().await?.ok_or(BodyError::Incomplete)?;
+                let piece = memory.receive(&mut self.body, || ()).await?;
+                self.rest = piece.ok_or(BodyError::Incomplete)?;
             }
             let available = self.rest.len().min(length - content.len());
             content.extend_from_slice(&self.rest.split_to(available));
@@ -160,14 +167,8 @@ fn content_in(length: u64, index: u64) -> usize {
 }
 
 /// Makes the frame for `content` on a blocking thread.
-async fn compress_frame(
-    mut compressor: Compressor,
-    content: Bytes,
-) -> Result<(Compressor, Bytes), WriteError> {
-    let task = raft_time::spawn_blocking(move || {
-        let compressed = compressor.compress(&content);
-        (compressor, compressed.map_or(content, Bytes::from))
-    });
+async fn compress_frame(mut compressor: Compressor, content: Bytes) -> Result<Bytes, WriteError> {
+    let task = raft_time::spawn_blocking(move || compressor.compress(&content).map_or(content, Bytes::from));
     task.await.map_err(|error| internal(&error.to_string()))
 }
 

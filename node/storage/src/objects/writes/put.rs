@@ -314,7 +314,7 @@ impl Gateway {
         let mut body = FramedBody::new(body);
         if let Some(settings) = route.compression {
             // SSE-C bodies arrive as ciphertext, which never shrinks.
-            let compressed = Box::pin(self.compress(user, &mut body, settings)).await;
+            let compressed = Box::pin(self.compress(user, &mut body, &memory, settings)).await;
             facts.frames = compressed.map_err(write_failed)?;
         }
         let session = self.parts.metadata.session();

@@ -35,10 +35,9 @@ pub(in crate::objects) async fn reserve(
     let budget = &gateway.parts.budget;
     let working = writer.memory_for(length, route.width()) + source_memory;
 
-    let can_borrow = source_memory == 0 && route.compression.is_none();
     let floor = writer
         .floor(length)
-        .filter(|_| can_borrow && route.starts_on_disks());
+        .filter(|_| source_memory == 0 && route.starts_on_disks());
 
     // Providers mostly fail after the last byte, so a write that may reach one gets a larger buffer while memory is
     // plentiful. A write to several disks needs none, because it fails over by copying a finished replica.
