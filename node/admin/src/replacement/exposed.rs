@@ -1,6 +1,6 @@
 //! Marks the secrets that a lost machine knows, and lists those still in use.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use api_admin::port::Error;
@@ -10,7 +10,9 @@ use node_config::tls::shut_out::{issuer_name, served_certificate};
 use node_config::{MAX_TOKEN_FILE_BYTES, TokenSource, read_text};
 use node_crypto::Purpose;
 use raft_machine::{queries, secrets};
+use raft_time::WallTime;
 use raft_types::Digest;
+use raft_types::records::AccessKeyRecord;
 use raft_types::secrets::{Credential, Phase, ReplacementKind};
 
 use crate::cluster::failed;
@@ -18,6 +20,8 @@ use crate::service::{AdminService, fault};
 
 /// Names and keyed fingerprints.
 type Credentials = Vec<(String, Digest)>;
+
+const REPLACE: &str = "replace it";
 
 impl AdminService {
     /// Whether a machine that was shut out knows this secret.
@@ -55,20 +59,28 @@ impl AdminService {
             found.push((path, self.mark_of(secret.expose().as_bytes())));
         }
         let cluster_secret = &self.agreement.secret;
+        for (name, key) in self.stored_keys()? {
+            // A key that cannot be opened does not work.
+            if let Ok(secret) = cluster_secret.open(Purpose::UserSecrets, key.id.as_bytes(), &key.secret) {
+                found.push((name, self.mark_of(&secret)));
+            }
+        }
+        Ok(found)
+    }
+
+    /// The access keys of the managed users and the site link, by their names as credentials.
+    fn stored_keys(&self) -> Result<BTreeMap<String, AccessKeyRecord>, Error> {
         let view = self.metadata.local();
         let users = queries::users(&view).map_err(fault)?.into_iter();
         let pair = raft_machine::pair::get(&view).map_err(fault)?;
         let link = pair.map(|pair| ("the site link".to_owned(), pair.keys));
+        let mut found = BTreeMap::new();
         for (name, keys) in users
             .map(|(name, user)| (name.to_string(), user.keys))
             .chain(link)
         {
             for key in keys {
-                // A key that cannot be opened does not work.
-                if let Ok(secret) = cluster_secret.open(Purpose::UserSecrets, key.id.as_bytes(), &key.secret)
-                {
-                    found.push((format!("access key {} of {name}", key.id), self.mark_of(&secret)));
-                }
+                found.insert(format!("access key {} of {name}", key.id), key);
             }
         }
         Ok(found)
@@ -125,10 +137,14 @@ impl AdminService {
             entries.extend(self.exposed_masters()?);
         }
         // `status` must also work while the settings are unreadable.
-        for (name, mark) in self.all_credentials().unwrap_or_default() {
-            if self.is_marked(mark) {
-                let problem = "is known to a lost machine or kit; replace it";
-                entries.push(entry("credential", &name, "exposed", problem));
+        let credentials = self.all_credentials().unwrap_or_default();
+        let keys = self.stored_keys().unwrap_or_default();
+        for (name, mark) in credentials {
+            if self.is_marked(mark)
+                && let Some(remedy) = keys.get(&name).map_or(Some(REPLACE), remedy_for)
+            {
+                let problem = format!("is known to a lost machine or kit; {remedy}");
+                entries.push(entry("credential", &name, "exposed", &problem));
             }
         }
         entries.extend(self.exposed_certificates());
@@ -189,6 +205,16 @@ impl AdminService {
     }
 }
 
+/// What to do about an exposed access key. `None` once it has expired, as a rotated key does when its grace ends.
+fn remedy_for(key: &AccessKeyRecord) -> Option<&'static str> {
+    match key.expires {
+        Some(end) if WallTime::now().has_reached(end) => None,
+        _ if key.disabled => Some("delete it, so that it cannot be enabled again"),
+        Some(_) => Some("it works until it expires, so give its clients another key and delete it"),
+        None => Some(REPLACE),
+    }
+}
+
 fn entry(kind: &str, name: &str, state: &str, problem: &str) -> SecretEntry {
     let mut entry = SecretEntry::default();
     entry.kind = kind.to_owned();
@@ -202,6 +228,56 @@ fn entry(kind: &str, name: &str, state: &str, problem: &str) -> SecretEntry {
 mod tests {
     use node_storage::keys::exposed_master;
     use node_storage::testing::World;
+    use raft_types::commands::PutUser;
+    use raft_types::current::{Command, Outcome};
+    use raft_types::records::UserRecord;
+    use raft_types::{MillisUtc, PrincipalName};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_exposed_access_key_is_listed_until_it_expires() {
+        let world = Box::pin(World::new()).await;
+        let service = crate::tests::admin_service(&world);
+        let settings = crate::tests::file("backends: [{name: memory-1, type: memory}]");
+        service.agreement.reach(&settings).await.unwrap();
+        let past = Some(MillisUtc(1));
+        let future = Some(MillisUtc(1 << 45));
+        let cases = [
+            ("active", None, false, Some("replace it")),
+            ("in-grace", future, false, Some("another key and delete it")),
+            ("disabled", None, true, Some("cannot be enabled again")),
+            ("expired", past, false, None),
+            ("both", past, true, None),
+        ];
+        for (name, expires, disabled, _) in cases {
+            let mut user = UserRecord::default();
+            let template = AccessKeyRecord::default();
+            service.add_key(&mut user, template).unwrap();
+            user.keys[0].expires = expires;
+            user.keys[0].disabled = disabled;
+            let command = Command::PutUser(Box::new(PutUser {
+                name: PrincipalName::new(name).unwrap(),
+                revision: 0,
+                user: Some(user),
+            }));
+            let outcome = world.metadata.execute(command).await.unwrap();
+            assert!(matches!(outcome, Outcome::Done), "{outcome:?}");
+        }
+        let known = service.all_credentials().unwrap();
+        assert_eq!(known.len(), cases.len(), "expired keys are marked too");
+        service.mark_secrets(known).await.unwrap();
+
+        let listed = service.exposed_secrets().unwrap();
+        for (name, _, _, remedy) in cases {
+            let entry = listed.iter().find(|entry| entry.name.ends_with(name));
+            let problem = entry.and_then(|entry| entry.problem.as_deref());
+            match remedy {
+                Some(remedy) => assert!(problem.unwrap().ends_with(remedy), "{problem:?}"),
+                None => assert_eq!(problem, None),
+            }
+        }
+    }
 
     #[tokio::test]
     async fn a_configured_exposed_master_key_is_reported() {

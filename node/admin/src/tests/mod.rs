@@ -90,7 +90,7 @@ async fn cluster_of(world: World) -> (World, Administrator) {
 }
 
 /// The settings of a file.
-fn file(yaml: &str) -> ClusterSettings {
+pub(crate) fn file(yaml: &str) -> ClusterSettings {
     let loaded = Loader::new().text("test", yaml).load();
     loaded
         .unwrap_or_else(|problems| panic!("{problems}"))
