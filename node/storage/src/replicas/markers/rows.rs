@@ -229,12 +229,13 @@ impl ConflictState {
     pub fn problem(&self) -> Option<String> {
         const STOPPED: &str = "Deletions from the backends, metadata backups, new bucket keys and the jobs that \
             remove or overwrite data are stopped";
-        const REMEDIES: [&str; 5] = [
+        // A rebuild needs no backup, and keeps the PUTs of both histories. After a copy it would adopt the copy's.
+        const REMEDIES: [&str; 3] = [
             "If this cluster is a copy, stop it: every remedy takes the backends from the original.",
-            "Otherwise follow \"Start from a machine or volume snapshot\" in the manual, with one command:",
-            "- `holdfast rebuild` recovers the later writes;",
-            "- `holdfast restore` returns to the newest automatic backup, if there is one;",
-            "- `holdfast recover --yes --accept-loss` quarantines the later writes. Use this if a copy made them.",
+            "If a copy made the later writes, stop it for good, and quarantine them with `holdfast recover --yes \
+             --accept-loss` (\"End a conflict with a copy\" in the manual).",
+            "Otherwise this cluster was rolled back: recover the later writes with `holdfast rebuild` (\"Start from a \
+             machine or volume snapshot\" in the manual).",
         ];
         let found = &self.conflict.as_ref()?.evidence.description;
         let remedies = REMEDIES.join("\n  ");
@@ -300,6 +301,27 @@ mod tests {
                 2, 24, 3, 33, 4, 0, 0, 0, 0, 0, 0, 0, 40, 5, 32, 4
             ]
         );
+    }
+
+    #[test]
+    fn a_rollback_has_one_remedy_after_those_for_copies() {
+        for halted_at in [Some(3), None] {
+            let state = ConflictState {
+                conflict: Some(Conflict {
+                    halted_at,
+                    ..Conflict::default()
+                }),
+                ..ConflictState::default()
+            };
+            let problem = state.problem().unwrap();
+            let (copies, rollback) = problem.split_once("Otherwise").unwrap();
+            let commands = |text: &str| -> Vec<String> {
+                text.split('`').skip(1).step_by(2).map(str::to_owned).collect()
+            };
+            assert!(copies.contains("If a copy made the later writes"), "{problem}");
+            assert_eq!(commands(copies), ["holdfast recover --yes --accept-loss"]);
+            assert_eq!(commands(rollback), ["holdfast rebuild"]);
+        }
     }
 
     #[test]
