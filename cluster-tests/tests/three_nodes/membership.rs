@@ -148,7 +148,7 @@ async fn the_first_node_of_a_grown_cluster_that_lost_its_disk_founds_no_second_o
     assert!(!node.end().await.success());
     let why = node.last_words();
     assert!(
-        why.contains("backend disk belongs to cluster") && why.contains("this node has lost its disk"),
+        why.contains("backend disk belongs to cluster") && why.contains("rejoin the cluster"),
         "{why}"
     );
 

@@ -134,6 +134,13 @@ impl AdminService {
         let access = BackendAccess::new(&config).map_err(|error| Error::Internal(chain(&error)))?;
         let found = found_on(backend, &access, Some(self.backends.usage().account(name)));
         let why = match (tokio::time::timeout(new.backend_timeout, found).await, row) {
+            (Ok(Ok(Found::Identity(identity))), None) if identity.cluster != self.identity.cluster => {
+                return Err(Error::Refused(format!(
+                    "nothing was changed, because backend {name} belongs to cluster {}; use an empty directory or, in a \
+                     provider's bucket, set another `prefix`",
+                    identity.cluster
+                )));
+            }
             (Ok(Ok(_)), None) => return Ok(()),
             (Ok(Ok(Found::Identity(identity))), Some((_, row))) if identity.nonce == row.nonce => {
                 return Ok(());

@@ -8,9 +8,13 @@ use node_server::lifecycle::AssembleError;
 use node_storage::metadata::Metadata;
 use raft::{Condition, Join, Store, Whereabouts, Witness};
 use raft_machine::queries;
-use raft_types::JoinToken;
 use raft_types::commands::IssueToken;
 use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::{JoinToken, NodeName};
+
+/// Either command would take the backends from the nodes that still have metadata.
+pub(crate) const LAST_RESORT: &str = "Only if no node has metadata, run `holdfast restore` or, without a backup, \
+    `holdfast rebuild` on one of them";
 
 const CENTURY_MILLIS: u64 = 100 * 365 * 24 * 3600 * 1000;
 
@@ -44,12 +48,7 @@ pub async fn request(
         (None, Condition::Pristine)
             if config.cluster.file.saved.is_founded || config.cluster.backends.is_empty() =>
         {
-            tracing::error!(
-                "this node belongs to a cluster, but its data directory is empty. It serves its disks and waits. \
-                 Mount the directory and restart; or stop it, and run the line from `holdfast admin cluster nodes invite \
-                 --replace {}`; or, if no node has metadata, run `holdfast restore` on one of them",
-                local.name
-            );
+            tracing::error!("{}", lost_metadata_problem(&local.name));
             // With no address to try, it answers its peers and neither joins nor founds.
             Some(Join {
                 token: JoinToken::from_drawn([0; 16], [0; 32]),
@@ -62,6 +61,15 @@ pub async fn request(
             .ok(),
         _ => None,
     })
+}
+
+/// Why a node waits whose [`request`] has no addresses.
+pub fn lost_metadata_problem(node: &NodeName) -> String {
+    format!(
+        "this node belongs to a cluster, but its data directory is empty. It serves its disks and waits. Mount the \
+         directory and restart; or stop it, and rejoin the cluster with the line from `holdfast admin cluster nodes \
+         invite --replace {node}`. {LAST_RESORT}"
+    )
 }
 
 /// Why the founder must not create a cluster. The backends alone cannot tell: they may be misconfigured or not mounted.

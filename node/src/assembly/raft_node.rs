@@ -11,7 +11,7 @@ use node_admin::Administrator;
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::existing_cluster::ExistingClusterCheck;
 use node_cluster::joining;
-use node_common::findings::Finding;
+use node_common::findings::{Code, Finding};
 use node_config::{Config, MetadataConfig, NodeConfig, protection};
 use node_server::lifecycle::{AssembleError, Failure};
 use node_storage::metadata::Metadata;
@@ -135,6 +135,14 @@ pub(super) async fn enter_cluster(
     let node = match (peers, store.condition()) {
         (Some(mut peering), _) => {
             peering.join = joining::request(config, &store, &cluster_check.existing).await?;
+            if peering
+                .join
+                .as_ref()
+                .is_some_and(|join| join.addresses.is_empty())
+            {
+                let finding = Finding::new(Code::NodeStarting, joining::lost_metadata_problem(&local.name));
+                administrator.set_startup_problems([finding.on_node(local.name.as_str())]);
+            }
             peering.witness = Some(Arc::new(cluster_check));
             store.join_peers(peering, running).await?
         }

@@ -220,6 +220,10 @@ pub(crate) async fn rebuild_from_disks(first: &mut Machine, second: &mut Machine
         first.log().contains("serves its disks and waits")
     })
     .await;
+    wait::until_true("the advice to rejoin", PATIENCE, || {
+        first.admin("status").words.contains("invite --replace node-1")
+    })
+    .await;
     tools::succeed(&mut second.command("rebuild --no-backup --config etc/config.yaml"));
     second.serve();
     first.join(&second.invite("--replace node-1").await);

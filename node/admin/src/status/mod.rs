@@ -465,8 +465,18 @@ impl Facts<'_> {
             .probe_errors
             .get(&id)
             .map(|error| format!(" (from the queried node: {error})"));
+        // Invitations need managed settings.
+        let how = if self.own.1.is_managed {
+            format!(
+                "with `holdfast admin cluster nodes invite --replace {}`",
+                node.name
+            )
+        } else {
+            "under a new name".to_owned()
+        };
         let what = format!(
-            "unreachable from the leader{}{}; check that it runs and that its peer port {} is open",
+            "unreachable from the leader{}{}; check that it runs and that its peer port {} is open. If it has lost its \
+             metadata, rejoin it {how}",
             time.unwrap_or_default(),
             error.unwrap_or_default(),
             node.address

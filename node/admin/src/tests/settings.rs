@@ -1,8 +1,11 @@
 //! Showing and replacing the cluster settings.
 
 use api_admin::port::{AdminCaller, ApplyMode, ApplySettings, Error};
+use node_backend::identity::Identity;
+use node_backend::{BackendKey, KeyPrefix};
 use node_config::ClusterSettings;
 use node_storage::testing::{Options, World, bytes};
+use raft_types::{BackendId, BackendNonce, ClusterId};
 
 use super::{admin_service, file};
 use crate::AdminService;
@@ -168,4 +171,31 @@ async fn plaintext_and_orphaned_buckets_need_consent() {
         assert!(effect.lowers);
         assert!(effect.moves.unwrap().warnings.concat().contains(expected));
     }
+}
+
+#[tokio::test]
+async fn a_new_backend_of_another_cluster_is_refused() {
+    let world = World::new().await;
+    let service = admin_service(&world);
+    let folder = tempfile::tempdir().unwrap();
+    let old = file(&format!("backends: [{USED}]"));
+    let path = folder.path().display();
+    let new = file(&format!(
+        "backends: [{USED}, {{name: added, path: '{path}', shared: true}}]"
+    ));
+    service.try_backends(&old, &new, &[]).await.unwrap();
+
+    let foreign = Identity {
+        cluster: ClusterId([9; 16]),
+        incarnation: world.identity.incarnation,
+        backend: BackendId(1),
+        nonce: BackendNonce([9; 16]),
+    };
+    let key = BackendKey::identity(&KeyPrefix::root()).unwrap();
+    let identity_file = folder.path().join(key.as_str());
+    std::fs::create_dir_all(identity_file.parent().unwrap()).unwrap();
+    std::fs::write(identity_file, foreign.to_string()).unwrap();
+    let refused = service.try_backends(&old, &new, &[]).await.unwrap_err();
+    assert!(refused.to_string().contains("another `prefix`"), "{refused}");
+    world.finish().await;
 }

@@ -193,7 +193,8 @@ fn each_trouble_is_told_once_and_by_the_node_that_has_it() {
              or if the file is right, run `holdfast admin cluster settings edit`",
             "n2: it needs a restart to apply these settings: backends",
             "n2: it cannot use these backends: disk",
-            "n3: unreachable from the leader for 12 s; check that it runs and that its peer port n3:9100 is open",
+            "n3: unreachable from the leader for 12 s; check that it runs and that its peer port n3:9100 is open. \
+             If it has lost its metadata, rejoin it under a new name",
         ]
     );
 }
@@ -203,6 +204,7 @@ fn a_node_that_was_never_heard_of_is_away_and_one_that_says_nothing_of_itself_is
     let told = problems(|facts| {
         seat(facts, 3).heard = None;
         facts.probe_errors.insert(NodeId(3), "refused".to_owned());
+        facts.own.1.is_managed = true;
         facts.received.remove(&NodeId(1));
     });
     assert_eq!(
@@ -210,7 +212,8 @@ fn a_node_that_was_never_heard_of_is_away_and_one_that_says_nothing_of_itself_is
         [
             "n1: reachable but not reporting its status: it is starting, or its jobs are stuck",
             "n3: unreachable from the leader (from the queried node: refused); check that it runs and that its peer \
-             port n3:9100 is open"
+             port n3:9100 is open. If it has lost its metadata, rejoin it with `holdfast admin cluster nodes invite \
+             --replace n3`"
         ]
     );
 }

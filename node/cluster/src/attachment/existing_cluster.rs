@@ -22,6 +22,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::attachment::access::BackendAccess;
 use crate::attachment::open::found_on;
+use crate::joining::LAST_RESORT;
 
 /// How long to wait for the remaining backends once one is known to be unowned, so that a hung backend cannot block
 /// cluster creation.
@@ -140,9 +141,10 @@ async fn check_owner(backend: &BackendSettings, check: &ExistingClusterCheck) ->
     match found {
         Ok(Found::Missing) => BackendOwner::Free,
         Ok(Found::Identity(found)) => BackendOwner::Objection(format!(
-            "backend {name} belongs to cluster {}: this node has lost its disk; join that cluster, \
-             restore a backup, or run `holdfast rebuild`. A new cluster requires empty \
-             backends",
+            "backend {name} belongs to cluster {}, and this node has no metadata. If it is a node of that cluster, \
+             mount its data directory or, if that is lost, rejoin the cluster (\"Rejoin a machine\" in the manual). \
+             {LAST_RESORT}. A second cluster needs an empty directory or, in a provider's bucket, its own `prefix` in \
+             the backend's settings",
             found.cluster
         )),
         Ok(Found::Unreadable) => BackendOwner::Objection(format!(

@@ -12,7 +12,7 @@ use node_storage::replicas::{AttachError, Attachment, Backends};
 use node_storage::testing::{Fate, World, bytes};
 use raft_machine::queries;
 use raft_types::records::BackendState;
-use raft_types::{BackendName, BackendNonce};
+use raft_types::{BackendName, BackendNonce, ClusterId};
 
 struct Disk {
     name: BackendName,
@@ -187,6 +187,25 @@ async fn a_place_that_is_not_ours_is_neither_used_nor_changed() {
             "an active backend is never given an identity"
         );
     }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_bucket_of_another_cluster_is_refused_with_advice() {
+    let world = World::new().await;
+    let ours = Disk::new("ours");
+    ours.attach(&world, "memory").await.unwrap();
+    let foreign = Identity {
+        cluster: ClusterId([9; 16]),
+        ..ours.identity().unwrap()
+    };
+    let shared = Disk::new("shared");
+    shared
+        .memory
+        .plant(&Disk::identity_key(), foreign.to_string().into());
+    let refused = shared.attach(&world, "memory").await.unwrap_err();
+    assert!(refused.to_string().contains("its own `prefix`"), "{refused}");
+    assert_eq!(shared.identity(), Some(foreign));
     world.finish().await;
 }
 

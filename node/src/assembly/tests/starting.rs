@@ -160,8 +160,10 @@ async fn a_node_that_has_lost_its_disk_founds_no_cluster_beside_that_of_its_back
             observer: RequestLog::new(),
         };
         let refused = assembly.assemble(config.clone()).await.map(|_| ()).unwrap_err();
-        let expected = format!("backend disk belongs to cluster {lost}: this node has lost its disk");
-        assert!(refused.to_string().contains(&expected), "{refused}");
+        let cause = format!("backend disk belongs to cluster {lost}, and this node has no metadata");
+        for expected in [cause.as_str(), "rejoin the cluster", "`prefix`"] {
+            assert!(refused.to_string().contains(expected), "{refused}");
+        }
         assert_eq!(opened(&config).await.condition(), raft::Condition::Pristine);
 
         // Where none of those that are there knows one, it is a new node.

@@ -101,7 +101,12 @@ fn remedy(name: &BackendName, verdict: &Verdict) -> String {
     match verdict {
         Verdict::Missing => format!("; mount its disk or, if its data is in place, {attach}"),
         Verdict::Foreign(Foreign::Unreadable) => format!("; to mend it, {attach}"),
-        Verdict::Foreign(Foreign::OtherCluster(_) | Foreign::OtherBackend(_) | Foreign::OtherNonce(_)) => {
+        // The record of a backend keeps its first prefix.
+        Verdict::Foreign(Foreign::OtherCluster(_)) => format!(
+            "; mount the right disk or, to share a provider's bucket with that cluster, run `holdfast admin backends \
+             remove {name}`, and add the backend again with a new name and its own `prefix`"
+        ),
+        Verdict::Foreign(Foreign::OtherBackend(_) | Foreign::OtherNonce(_)) => {
             "; mount the right disk or correct its settings".to_owned()
         }
         _ => String::new(),
@@ -238,12 +243,18 @@ impl Attachment<'_> {
                 source,
             })?;
         }
-        if state == BackendState::Attaching {
-            let written = write_identity(&*adapter, &prefix, &expected).await;
-            written.map_err(|source| AttachError::Backend {
-                name: name.clone(),
-                source,
-            })?;
+        if state == BackendState::Attaching
+            && let Err(source) = write_identity(&*adapter, &prefix, &expected).await
+        {
+            let name = name.clone();
+            // The error lacks the verdict, which selects the remedy.
+            if matches!(source.kind(), ErrorKind::NotOurs { .. })
+                && let Ok(found) = read_identity(&*adapter, &prefix).await
+                && let verdict @ Verdict::Foreign(Foreign::OtherCluster(_)) = expected.judge(found)
+            {
+                return Err(AttachError::NotOurs { name, verdict });
+            }
+            return Err(AttachError::Backend { name, source });
         }
         let found = read_identity(&*adapter, &prefix).await;
         let found = found.map_err(|source| AttachError::Backend {
