@@ -73,7 +73,7 @@ impl Sites for Administrator {
         let service = self.service()?;
         let keeps_primary = is_first(request.get_ref().catalog.as_deref(), ["primary", "standby"])?;
         let keeps_versions = is_first(request.get_ref().versions.as_deref(), ["keep", "discard"])?;
-        let (pair, channel) = control::connect(service).await?;
+        let (mut pair, channel) = control::connect(service).await?;
         let previewed = is_first(
             request.get_ref().preview_catalog.as_deref(),
             ["primary", "standby"],
@@ -92,7 +92,7 @@ impl Sites for Administrator {
             return Ok(Response::new(status));
         }
         audit!(WARN, "admin.site", %admin, keeps_primary, keeps_versions, "admin is resolving differences");
-        resolve(service, &pair, &channel, keeps_primary, keeps_versions)
+        resolve(service, &mut pair, &channel, keeps_primary, keeps_versions)
             .boxed()
             .await?;
         Ok(Response::new(status::stored(service).await?))
@@ -117,11 +117,14 @@ impl Sites for Administrator {
 /// Settles all that it can, and then names everything that remains.
 async fn resolve(
     service: &AdminService,
-    pair: &PairRecord,
+    pair: &mut PairRecord,
     channel: &Channel,
     keeps_primary: Option<bool>,
     keeps_versions: Option<bool>,
 ) -> Result<(), Error> {
+    // A new standby takes the primary's period at its first greeting, which would reject the commands under way.
+    control::greet(service, pair, channel).boxed().await?;
+    let pair = &*pair;
     let mut unsettled = None;
     if let Some(keeps) = keeps_primary {
         catalog::check_gives_way(pair, keeps)?;

@@ -86,6 +86,11 @@ impl<'a> Discard<'a> {
         let command = PairChange::Remove(Removals { removals, now }).command();
         let results = match Box::pin(metadata.execute(command)).await {
             Ok(Outcome::Deleted(deletions)) => deletions.results,
+            Ok(Outcome::Rejected(Rejection::Changed | Rejection::NotStandby)) => {
+                return Err(Error::bucket(
+                    "the sites' roles have just changed; see `holdfast admin site status`, and repeat this",
+                ));
+            }
             other => return Err(Error::bucket(format!("cannot discard a version: {other:?}"))),
         };
         for (version, result) in versions.into_iter().zip(results) {

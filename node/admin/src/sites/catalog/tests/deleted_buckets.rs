@@ -125,3 +125,24 @@ async fn only_the_same_owner_reuses_a_bucket_with_snapshots() {
     assert!(b.photos() == held && !b.is_public());
     shut_down([a, b]).await;
 }
+
+#[tokio::test]
+async fn a_discard_survives_the_first_greeting() {
+    let (a, b) = Box::pin(with_unsent_write(false)).await;
+    a.done(Command::DeleteBucket(DeleteBucket { bucket: a.photos() }))
+        .await;
+    assert_eq!(a.sync().await, ["bucket/bucket"]);
+    // The leader adopts the primary's period just after the command has read the pair.
+    let mut read = b.pair();
+    for node in [&a, &b] {
+        let mut pair = node.pair();
+        pair.period += 1;
+        Box::pin(control::store(&node.service, &mut pair)).await.unwrap();
+    }
+    let channel = b.channel().await;
+    let resolved = crate::sites::resolve(&b.service, &mut read, &channel, None, Some(false));
+    Box::pin(resolved).await.unwrap();
+    assert!(a.sync().await.is_empty());
+    assert_eq!(b.data_bucket(), None);
+    shut_down([a, b]).await;
+}
