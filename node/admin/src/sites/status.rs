@@ -12,7 +12,7 @@ use raft_machine::{Fault, pair, queries, replication};
 use raft_types::pair::control::{ControlRequest, Greeting};
 use raft_types::pair::{PairRecord, PairState};
 use raft_types::replication::Kind;
-use raft_types::{BucketId, MillisUtc};
+use raft_types::{BucketId, MillisUtc, PrincipalName};
 
 use super::{catalog, completeness, control, local_settings, removals, windows};
 use crate::service::{AdminService, fault};
@@ -34,6 +34,8 @@ pub(super) struct Bucket {
     /// Whether only the standby had some versions. That blocks only a switch.
     pub(super) has_extras: bool,
     sse_c_versions: u64,
+    /// Its owner, if the other site does not get that user.
+    local_owner: Option<PrincipalName>,
 }
 
 pub(super) fn buckets(service: &AdminService, pair: &PairRecord) -> Result<Vec<Bucket>, Error> {
@@ -44,6 +46,8 @@ pub(super) fn buckets(service: &AdminService, pair: &PairRecord) -> Result<Vec<B
         let mut bucket = read_bucket(&view, id, service.metadata.agreed_now()).map_err(fault)?;
         bucket.shown.bucket = record.name.to_string();
         bucket.shown.uncovered = uncovered.remove(record.name.as_str());
+        let owner = pair::entry_row(&view, format!("user/{}", record.owner)).map_err(fault)?;
+        bucket.local_owner = owner.is_local.then_some(record.owner);
         all.push(bucket);
     }
     Ok(all)
@@ -57,6 +61,7 @@ fn read_bucket(view: &View, id: BucketId, now: MillisUtc) -> Result<Bucket, Faul
         failure: None,
         has_extras: false,
         sse_c_versions: 0,
+        local_owner: None,
     };
     let Some((pair, queue)) = pair::covering(view, id)?.zip(sender::status(view, id, now)?) else {
         return Ok(bucket);
@@ -161,6 +166,12 @@ pub(super) fn describe(service: &AdminService, pair: &PairRecord) -> Result<Site
         if bucket.sse_c_versions > 0 {
             let kept = counted(bucket.sse_c_versions, "SSE-C version") + " will stay only at this site";
             status.warnings.push(named(&kept));
+        }
+        if let Some(owner) = bucket.local_owner.filter(|_| shown.uncovered.is_none()) {
+            status.warnings.push(named(&format!(
+                "its owner {owner} is this site's own user, whose keys do not follow to the other site; give it to a \
+                 shared user with `holdfast admin buckets set-owner` at the primary"
+            )));
         }
         if pair.state.sends() && shown.uncovered.is_none() {
             let uncompared = shown.compared_ms.is_none().then_some("it has yet to be compared");

@@ -61,3 +61,18 @@ async fn a_promotion_warns_of_later_sequencers() {
     assert_eq!(warnings[1..], [raft_machine::feed::SEQUENCER_WARNING]);
     shut_down([a, b]).await;
 }
+
+#[tokio::test]
+async fn a_bucket_whose_owner_does_not_follow_is_named() {
+    let (a, b) = Box::pin(sites("", "")).await;
+    a.join(&b, PairState::Standby).await;
+    b.join(&a, PairState::Primary).await;
+    for (owner, is_named) in [("root", true), ("app", false)] {
+        let set = SetBucketOwner::new(b.photos(), owner.parse().unwrap());
+        b.done(Command::SetBucketOwner(set)).await;
+        let status = Box::pin(crate::sites::status::stored(&b.service)).await.unwrap();
+        let warning = format!("bucket photos: its owner {owner} is this site's own user");
+        assert_eq!(status.warnings.concat().contains(&warning), is_named, "{owner}");
+    }
+    shut_down([a, b]).await;
+}
