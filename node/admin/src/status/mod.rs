@@ -173,6 +173,11 @@ impl AdminService {
         assessment
             .summary
             .push(findings.protection().summary(status.backup_age_ms));
+        if findings.has_plaintext {
+            let line =
+                "older objects are still unencrypted; `holdfast admin keys encrypt-existing` converts them";
+            assessment.summary.push(line.to_owned());
+        }
         status.problems = assessment.problems();
         findings.health.assessment = Some(assessment);
         (status, findings.health)

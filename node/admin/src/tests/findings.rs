@@ -356,6 +356,39 @@ async fn skipped_objects_are_reported_until_a_clean_conversion() {
 }
 
 #[tokio::test]
+async fn the_summary_names_objects_from_before_encryption() {
+    let world_with = |encrypted| {
+        Box::pin(World::with(Options {
+            encrypted,
+            ..Options::default()
+        }))
+    };
+    let plain = world_with(false).await;
+    let sealed = world_with(true).await;
+    for world in [&plain, &sealed] {
+        world.put("k", &bytes(1, 100)).await.unwrap();
+    }
+    for (objects, keys, is_named) in [
+        (&plain, &plain, false),
+        (&sealed, &sealed, false),
+        (&plain, &sealed, true),
+    ] {
+        let mut service = admin_service(objects);
+        service.keys = std::sync::Arc::clone(&keys.keys);
+        let summary = Box::pin(service.assess())
+            .await
+            .1
+            .assessment
+            .unwrap()
+            .summary
+            .concat();
+        assert_eq!(summary.contains("keys encrypt-existing"), is_named, "{summary}");
+    }
+    plain.shutdown().await;
+    sealed.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_missing_offsite_copy_is_reported_while_repair_is_held() {
     let world = World::with(Options::two_copies()).await;
     world.change_policy(|policy| {

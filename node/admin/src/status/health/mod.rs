@@ -37,6 +37,8 @@ pub(crate) struct Findings<'a> {
     pub(crate) list: Vec<Finding>,
     /// How many more bytes of objects fit, and with how many replicas.
     pub(super) fits: Option<(u64, u32)>,
+    /// Whether encryption is on, and objects from before that are known to remain.
+    pub(super) has_plaintext: bool,
 }
 
 impl<'a> Findings<'a> {
@@ -81,6 +83,7 @@ impl<'a> Findings<'a> {
             health: Health::default(),
             list: Vec::new(),
             fits: None,
+            has_plaintext: false,
         };
         let policy = service.backends.policy();
         let standard = policy.classes.defined.get(&StorageClass::Standard);
@@ -97,6 +100,7 @@ impl<'a> Findings<'a> {
         self.jobs();
         self.check("transfers", Self::transfers);
         self.check("access keys", Self::access_keys);
+        self.check("unencrypted objects", Self::unencrypted_objects);
         self.check("quarantines", Self::quarantines);
         self.check("clocks", Self::clocks);
         self.check("erasure coding", Self::blocked_coding);

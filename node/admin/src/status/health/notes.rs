@@ -6,13 +6,17 @@ use api_admin::proto::Health;
 use node_common::findings::{Code, Finding, Protection, sentences};
 use node_storage::jobs::scrubs_in_full;
 use node_storage::node_report::About;
-use raft_types::records::BackendState;
+use raft_machine::{Fault, queries};
+use raft_types::records::{BackendState, Suite};
 
 use super::Findings;
 
 /// `serve DIR` has no file in which to set node keys.
 const STANDALONE_ADVICE: &str = "; `serve DIR` takes its master key from HOLDFAST_MASTER_KEY_FILE, see \
     docs/guides/production.md#protect-a-serve-dir-folder";
+
+/// The blobs that are checked for plaintext. Blob ids are random, so the first ones are a uniform sample.
+const SAMPLED_BLOBS: usize = 1_000;
 
 impl Findings<'_> {
     /// Runs last, because most notes follow from the figures of the other checks.
@@ -46,6 +50,16 @@ impl Findings<'_> {
             scrubs: policy.maintenance.scrub.interval.is_some(),
             restore_window: backup.enabled.then_some(backup.restore_window),
         }
+    }
+
+    pub(super) fn unencrypted_objects(&mut self) -> Result<(), Fault> {
+        if self.service.keys.encrypts_all() {
+            let sample = queries::blobs_after(self.view, None, SAMPLED_BLOBS)?;
+            let live = sample.iter().filter(|(_, blob)| blob.is_live());
+            let mut contents = live.filter_map(|(_, blob)| blob.content.as_ref());
+            self.has_plaintext = contents.any(|content| content.frame.suite == Suite::Clear);
+        }
+        Ok(())
     }
 
     fn scrubbed_providers(&mut self) {
