@@ -424,7 +424,7 @@ fn show_keys(keys: &[UserAccessKey]) -> String {
         table.add_row([
             key.id.clone(),
             key.user.clone(),
-            if key.file_managed {
+            if key.file_managed && key.status == "active" {
                 "file-managed"
             } else {
                 &key.status
@@ -452,6 +452,18 @@ mod tests {
     use api_admin::proto::EntityGrant;
 
     use super::*;
+
+    #[test]
+    fn a_revoked_key_of_the_settings_is_listed_as_revoked() {
+        for (status, shown) in [("active", "file-managed"), ("revoked", "revoked")] {
+            let key = UserAccessKey {
+                status: status.to_owned(),
+                file_managed: true,
+                ..UserAccessKey::default()
+            };
+            assert!(show_keys(&[key]).contains(shown), "{status}");
+        }
+    }
 
     #[test]
     fn list_shows_grants_and_groups() {

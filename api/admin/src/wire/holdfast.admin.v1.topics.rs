@@ -8667,7 +8667,7 @@ pub struct UserAccessKey {
     pub id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub user: ::prost::alloc::string::String,
-    /// "active", "disabled", "expired" or "user disabled".
+    /// "active", "disabled", "expired", "user disabled" or "revoked".
     #[prost(string, tag = "3")]
     pub status: ::prost::alloc::string::String,
     /// Of "read", "write", "delete" and "list". Empty means all.

@@ -110,6 +110,10 @@ fn of_key(policy: &dyn AccessPolicy, key: &UserAccessKey) -> Candidate {
     let rejection = || match key.status.as_str() {
         "expired" => Explanation::denied("key_expired", "The access key has expired. Create another."),
         "disabled" => Explanation::denied("key_disabled", "The access key is disabled. Enable it."),
+        "revoked" => Explanation::denied(
+            "key_revoked",
+            "A site pair has revoked this access key id for good. Declare a key with a new id.",
+        ),
         "user disabled" => Explanation::denied("user_disabled", "The user is disabled. Enable it."),
         _ => Explanation::denied(
             "key_unusable",

@@ -8,6 +8,7 @@ use node_identity::grants::Grants;
 use node_storage::testing::{Options, World, bytes};
 use raft_machine::queries;
 use raft_types::records::{BucketDocument, DocumentKind};
+use raft_types::secrets::{ChangeSecrets, Credential, Revoke};
 use tonic::{Request, Status};
 
 use super::{admin_service, file};
@@ -67,6 +68,24 @@ fn request(user: &str, action: &str, resource: &str) -> ExplainAccessRequest {
 async fn explain(admin: &Administrator, request: ExplainAccessRequest) -> Result<AccessDecision, Status> {
     let response = admin.explain_access(Request::new(request)).await?;
     Ok(response.into_inner().decisions.remove(0))
+}
+
+#[tokio::test]
+async fn names_a_revoked_key_of_the_settings() {
+    let (world, admin) = Box::pin(start()).await;
+    // The world's policy lacks this key, as that of a node lacks a revoked one.
+    let settings = file(&format!(
+        "{SETTINGS}  - {{access_key: old, secret_key: secret-of-old, allowed_buckets: [bucket]}}\n"
+    ));
+    Box::pin(admin.service().unwrap().agreement.reach(&settings))
+        .await
+        .unwrap();
+    let ids = vec![Credential::AccessKey("old").id()];
+    let revoke = ChangeSecrets::Revoke(Revoke { ids }).command();
+    world.metadata.execute(revoke).await.unwrap();
+    let decision = explain(&admin, request("old", "GetObject", "bucket/public/a")).await;
+    assert_eq!(decision.unwrap().cause, "key_revoked");
+    world.shutdown().await;
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! Describes managed and configured users.
 
+use std::collections::BTreeSet;
+
 use api_admin::proto::{User, UserAccessKey, UserList};
 use node_config::{AllowedBuckets, BucketCreation, ClusterSettings};
 use node_identity::grants::key_status;
@@ -35,14 +37,14 @@ pub(super) fn page(tables: &View, mut users: Vec<User>, after: Option<&str>) -> 
 }
 
 /// One user for each key in the settings.
-pub(super) fn configured(settings: &ClusterSettings) -> Vec<User> {
+pub(super) fn configured(settings: &ClusterSettings, revoked: &BTreeSet<String>) -> Vec<User> {
     let user = |name: &str, key: &str, buckets, create_buckets| User {
         name: name.to_owned(),
         file_managed: true,
         role: "none".to_owned(),
         buckets,
         create_buckets,
-        keys: vec![configured_key(settings, name, key)],
+        keys: vec![configured_key(settings, name, key, revoked.contains(key))],
         ..User::default()
     };
     let users = settings.users.iter().map(|own| {
@@ -64,12 +66,12 @@ pub(super) fn configured(settings: &ClusterSettings) -> Vec<User> {
     users.chain(of_buckets).collect()
 }
 
-fn configured_key(settings: &ClusterSettings, user: &str, id: &str) -> UserAccessKey {
+fn configured_key(settings: &ClusterSettings, user: &str, id: &str, is_revoked: bool) -> UserAccessKey {
     let scope = settings.key_scopes.get(id).cloned().unwrap_or_default();
     UserAccessKey {
         id: id.to_owned(),
         user: user.to_owned(),
-        status: "active".to_owned(),
+        status: if is_revoked { "revoked" } else { "active" }.to_owned(),
         actions: scope
             .actions
             .iter()

@@ -22,11 +22,11 @@ use node_crypto::Purpose;
 use node_identity::grants::{end_disabled_sessions, names};
 pub use own::Account;
 use raft::{Clock, SystemClock};
-use raft_machine::queries;
+use raft_machine::{queries, secrets};
 use raft_time::WallTime;
 use raft_types::PrincipalName;
 use raft_types::commands::{PutPerson, PutUser};
-use raft_types::current::{Command, Feature, Outcome, Rejection};
+use raft_types::current::{Batch, Command, Feature, Outcome, Rejection};
 use raft_types::records::{AccessKeyRecord, FormerNameRecord, NameKind, UserRecord};
 use tonic::{Request, Response, Status};
 
@@ -281,12 +281,23 @@ impl AdminService {
 
     async fn configured_users(&self) -> Result<Vec<User>, Error> {
         let agreement = self.agreement.clone();
-        let settings = self.query(move |tables| {
-            agreement
-                .shared_in(tables)
-                .map_err(|error| Error::Internal(error.to_string()))
+        let users = self.query(move |tables| {
+            let settings = agreement.shared_in(tables);
+            let (_, settings) = settings.map_err(|error| Error::Internal(error.to_string()))?;
+            let revoked = secrets::revoked_access_keys(tables).map_err(fault)?;
+            Ok(list::configured(&settings, &revoked))
         });
-        Ok(list::configured(&settings.await?.1))
+        users.await
+    }
+
+    /// Whether a site pair shares this user's key from the settings.
+    async fn shares_declared_key(&self, name: &PrincipalName) -> Result<bool, Error> {
+        if self.local_pair().is_none() {
+            return Ok(false);
+        }
+        let users = self.configured_users().await?;
+        let mut keys = users.iter().flat_map(|user| &user.keys);
+        Ok(keys.any(|key| key.user == name.as_str() && key.status == "active"))
     }
 
     async fn recorded_person(&self, text: &str) -> Result<Option<PrincipalName>, Error> {
@@ -352,11 +363,16 @@ impl AdminService {
                 _ => Ok(()),
             }
             .map_err(name_refused)?;
-            let command = Command::PutUser(Box::new(PutUser {
+            let mut command = Command::PutUser(Box::new(PutUser {
                 name: name.clone(),
                 revision,
                 user,
             }));
+            // Outside a batch, deleting a stale copy of the declared key would revoke the id of both.
+            if Box::pin(self.shares_declared_key(name)).await? {
+                let commands = vec![command];
+                command = Command::Batch(Batch { commands });
+            }
             match self
                 .metadata
                 .execute(command)

@@ -4,18 +4,18 @@ use node_config::{ClusterSettings, FileEdit};
 use node_crypto::{Purpose, SEALED_OVERHEAD};
 use raft_machine::secrets::{last_settings_file, settings_file};
 use raft_machine::{Fault, queries};
-use raft_types::current::{Feature, Outcome, Rejection};
+use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::limits::SETTINGS_SIZE;
 use raft_types::records::SettingsRecord;
 use raft_types::secrets::{ChangeSecrets, ReportFile, SettingsFile};
-use serde_json::Value as Json;
 
 use super::agreement::{Agreement, SettingsError};
 use super::inherited_keys::InheritedKeys;
+use super::users::{AdmittedUsers, FileVersions, in_batch};
 
 /// The result of merging a file's edit.
 struct Merged {
-    settings: ClusterSettings,
+    admitted: AdmittedUsers,
     warnings: Vec<String>,
     inherited: InheritedKeys,
 }
@@ -45,25 +45,30 @@ impl Agreement {
     async fn try_report(&self, own: &ClusterSettings) -> Result<(), SettingsError> {
         let present = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
         let Some(Merged {
-            settings: merged,
+            admitted,
             warnings,
             inherited,
         }) = self.merged(&present, own)?
         else {
-            return self.send(self.report(own)).await;
+            return self.send(Vec::new(), self.report(own)).await;
         };
+        let merged = admitted.settings;
+        let mut deletions = admitted.deletions;
         let is_own = merged.document() == own.document();
         let refused = |error: SettingsError| if is_own { error } else { error.of_merge() };
         self.validate(&merged).map_err(refused)?;
-        Box::pin(self.prepare(&merged)).await.map_err(refused)?;
+        Box::pin(self.prepare(&admitted.to_prepare))
+            .await
+            .map_err(refused)?;
         let mut report = self.acceptance(own, &inherited)?;
         if own.document().len() + inherited.encode().len() + merged.document().len() > SETTINGS_SIZE {
             // Too large for one command. After a crash in between, the merge is repeated and changes nothing.
-            self.replace(&present, &merged).await?;
+            self.replace_after(std::mem::take(&mut deletions), &present, &merged)
+                .await?;
         } else {
             report.settings = Some(self.with_declarations(self.replacement(&present, &merged)?, &merged));
         }
-        self.send(report).await?;
+        self.send(deletions, report).await?;
         log_warnings(&warnings);
         tracing::info!("updated the cluster settings from this node's configuration file");
         Ok(())
@@ -84,38 +89,47 @@ impl Agreement {
             return Ok(None);
         }
         let has_admin_changes = ![base, self.fingerprint(own)].contains(&present.fingerprint);
+        let current = self.open(present)?;
+        let admit = |old: &ClusterSettings, merged: ClusterSettings| {
+            let versions = FileVersions {
+                old,
+                new: own,
+                current: &current,
+            };
+            self.admit_users(&versions, merged)
+        };
         let Some(accepted) = accepted.filter(|_| has_admin_changes) else {
             return Ok(Some(Merged {
-                settings: own.clone(),
+                admitted: admit(&current, own.clone())?,
                 warnings: Vec::new(),
                 inherited: InheritedKeys::default(),
             }));
         };
         let (old, mut inherited) = self.open_file(&accepted)?;
-        let current = self.open(present)?;
         let mut edit = FileEdit {
-            old,
+            old: old.to_json()?,
             new: own.to_json()?,
         };
         inherited.extend_edit(&mut edit, &current.to_json()?);
         let (settings, warnings) = edit
             .reconcile(&current)
             .map_err(|problems| SettingsError::from(problems).of_merge())?;
-        inherited.prune(&settings.to_json()?, &edit.new);
+        let admitted = admit(&old, settings)?;
+        inherited.prune(&admitted.settings.to_json()?, &edit.new);
         Ok(Some(Merged {
-            settings,
+            admitted,
             warnings,
             inherited,
         }))
     }
 
-    fn open_file(&self, file: &SettingsFile) -> Result<(Json, InheritedKeys), SettingsError> {
+    fn open_file(&self, file: &SettingsFile) -> Result<(ClusterSettings, InheritedKeys), SettingsError> {
         let opened = self
             .secret
             .open(Purpose::Settings, &file.fingerprint.0, &file.content);
         let stored = opened.map_err(SettingsError::Secret)?;
         let (document, inherited) = InheritedKeys::split(std::str::from_utf8(&stored)?);
-        Ok((ClusterSettings::read(document)?.to_json()?, inherited))
+        Ok((ClusterSettings::read(document)?, inherited))
     }
 
     /// What `own` inherits from an accepted file that no node has.
@@ -126,7 +140,7 @@ impl Agreement {
             return Ok(InheritedKeys::default());
         };
         let file = own.to_json()?;
-        inherited.add(&earlier, &file);
+        inherited.add(&earlier.to_json()?, &file);
         inherited.prune(&self.present()?.1.to_json()?, &file);
         Ok(inherited)
     }
@@ -207,12 +221,9 @@ impl Agreement {
         Ok(report)
     }
 
-    async fn send(&self, report: Box<ReportFile>) -> Result<(), SettingsError> {
-        match self
-            .metadata
-            .execute(ChangeSecrets::ReportFile(report).command())
-            .await?
-        {
+    async fn send(&self, before: Vec<Command>, report: Box<ReportFile>) -> Result<(), SettingsError> {
+        let command = in_batch(before, ChangeSecrets::ReportFile(report).command());
+        match self.metadata.execute(command).await? {
             Outcome::Done => Ok(()),
             Outcome::Rejected(Rejection::Changed) => Err(SettingsError::Changed),
             outcome => Err(SettingsError::Refused(outcome)),

@@ -197,8 +197,26 @@ fn drift(present: &ClusterSettings, file: &ClusterSettings) -> Result<Vec<Drift>
     } else {
         None
     };
-    let changes = present.changes_to(partial.as_ref().unwrap_or(file))?;
+    let file = partial.as_ref().unwrap_or(file);
+    let mut changes = present.changes_to(file)?;
+    changes.retain(|change| !is_implied(&change.key, present, file));
     Ok(changes.into_iter().map(as_drift).collect())
+}
+
+/// Whether `key` is a `create_buckets` that one side spells out and the other has by default. Release 0.6.0 wrote it for
+/// each user that the other site of a pair changed.
+fn is_implied(key: &str, present: &ClusterSettings, file: &ClusterSettings) -> bool {
+    let name = key
+        .strip_prefix("users[")
+        .and_then(|rest| rest.strip_suffix("].create_buckets"));
+    let creation = |settings: &ClusterSettings| {
+        let user = settings
+            .users
+            .iter()
+            .find(|user| Some(user.name.as_str()) == name);
+        user.map(|user| user.creation)
+    };
+    name.is_some() && creation(file).is_some_and(|wanted| creation(present) == Some(wanted))
 }
 
 /// Compares each top-level key on its own, for `keys` that are invalid together with the settings.
@@ -254,5 +272,30 @@ impl KeepAdopted {
 impl Drop for KeepAdopted {
     fn drop(&mut self) {
         self.0.abort();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_spelled_out_default_is_no_drift() {
+        let settings = |more: &str| {
+            let user = format!(
+                "name: shop, access_key_id: id, secret_access_key: secret-of-shop, allowed_buckets: [data]{more}"
+            );
+            ClusterSettings::read(&format!(
+                "backends: [{{name: disk, path: /srv}}]\nusers: [{{{user}}}]\n"
+            ))
+            .unwrap()
+        };
+        for (more, count) in [(", create_buckets: false", 0), (", create_buckets: true", 1)] {
+            assert_eq!(
+                drift(&settings(more), &settings("")).unwrap().len(),
+                count,
+                "{more}"
+            );
+        }
     }
 }

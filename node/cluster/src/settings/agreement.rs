@@ -18,7 +18,7 @@ use node_storage::metadata::Metadata;
 use node_storage::objects::{Granted, ReadGranted};
 use parking_lot::Mutex;
 use raft::{ExecuteError, View};
-use raft_machine::{Fault, queries};
+use raft_machine::{Fault, pair, queries};
 use raft_types::commands::{ProposeSettings, SettingsProposal};
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::keys::Table;
@@ -28,6 +28,7 @@ use raft_types::{BackendName, Digest, NodeId, SettingsVerdict};
 use crate::settings::buckets::{self, BucketsError};
 use crate::settings::role_stamps;
 use crate::settings::used_backends::{UnnamedBackends, dropped_early, unnamed};
+use crate::settings::users::in_batch;
 use crate::settings::validator::{InvalidSettings, SettingsValidator, validate_level};
 
 /// Failure to read or change the cluster settings.
@@ -170,10 +171,16 @@ impl Agreement {
         Ok(Agreed::Others(Box::new(others)))
     }
 
-    /// Like [`reach`](Self::reach), but a conflict is only drift: an admin's change must not keep a node from starting.
+    /// Like [`reach`](Self::reach), but a conflict is only drift: a change by an admin or by the other site of a pair must
+    /// not keep a node from starting.
     pub async fn reach_at_start(&self, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
+        let is_paired = pair::get(&self.metadata.local())?.is_some();
+        let is_conflict = |error: &SettingsError| match error {
+            SettingsError::Names(NameError::Taken(_)) => is_paired,
+            error => matches!(error, SettingsError::Conflict(_)),
+        };
         match Box::pin(self.reach(own)).await {
-            Err(error @ SettingsError::Conflict(_)) => {
+            Err(error) if is_conflict(&error) => {
                 own.file.has_conflict.store(true, Ordering::Relaxed);
                 tracing::error!(
                     error = chain(&error),
@@ -257,6 +264,8 @@ impl Agreement {
     pub async fn prepare(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
         self.check_names(new).await?;
         if let Ok((_, present)) = self.present() {
+            // Otherwise a stale key would start to work when its user leaves the settings.
+            Box::pin(self.retire_duplicate_users()).await?;
             Box::pin(names::record_removed_users(&self.metadata, &present, new)).await?;
         }
         Ok(buckets::ensure(&self.metadata, new).await?)
@@ -313,7 +322,17 @@ impl Agreement {
         present: &SettingsRecord,
         new: &ClusterSettings,
     ) -> Result<(), SettingsError> {
-        let command = self.replace_command(present, new)?;
+        self.replace_after(Vec::new(), present, new).await
+    }
+
+    /// Like [`Self::replace`], in one batch with `commands`.
+    pub(super) async fn replace_after(
+        &self,
+        commands: Vec<Command>,
+        present: &SettingsRecord,
+        new: &ClusterSettings,
+    ) -> Result<(), SettingsError> {
+        let command = in_batch(commands, self.replace_command(present, new)?);
         match self.metadata.execute(command).await? {
             Outcome::SettingsTaken(SettingsVerdict::Taken | SettingsVerdict::Equal) => Ok(()),
             Outcome::Rejected(Rejection::Changed) => Err(SettingsError::Changed),

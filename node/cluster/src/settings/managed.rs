@@ -11,11 +11,12 @@ use node_server::lifecycle::AssembleError;
 use node_server::pki::{Existing, write_file};
 use node_storage::jobs::{BackgroundTask, LocalNodeStatus, StepError, next_tick};
 use parking_lot::Mutex;
-use raft_machine::queries;
+use raft_machine::{pair, queries};
 use raft_types::keys::Table;
 
 use super::accepted_file::log_warnings;
 use super::agreement::{Agreed, Agreement, SettingsError};
+use super::users::{AdmittedUsers, FileVersions};
 
 const SAVE_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -62,15 +63,41 @@ impl Agreement {
         let Some(edit) = edit_of(file, &present) else {
             return Ok(());
         };
-        if edit.is_in_effect(&present) || edit.is_stale(&present)? {
+        let Some((admitted, warnings)) = self.merge_edit(&edit, &present)? else {
             return Ok(());
-        }
-        let (merged, warnings) = edit.reconcile(&present)?;
-        self.validate(&merged)?;
-        Box::pin(self.prepare(&merged)).await?;
-        self.replace(&row, &merged).await?;
+        };
+        self.validate(&admitted.settings)?;
+        Box::pin(self.prepare(&admitted.to_prepare)).await?;
+        self.replace_after(admitted.deletions, &row, &admitted.settings)
+            .await?;
         log_warnings(&warnings);
         Ok(())
+    }
+
+    /// The settings with the edit, and its warnings. `None` if it is stale or changes nothing.
+    fn merge_edit(
+        &self,
+        edit: &FileEdit,
+        present: &ClusterSettings,
+    ) -> Result<Option<(AdmittedUsers, Vec<String>)>, SettingsError> {
+        // A version of the file may be invalid together with an admin's changes.
+        let old = present.with_keys(&edit.old).ok();
+        let new = present.with_keys(&edit.new).ok();
+        let mut versions = FileVersions {
+            old: old.as_ref().unwrap_or(present),
+            new: new.as_ref().unwrap_or(present),
+            current: present,
+        };
+        let is_paired = pair::get(&self.metadata.local())?.is_some();
+        let remaining = (is_paired && new.is_some()).then(|| versions.remaining(edit));
+        if !edit.is_in_effect(present) && remaining.as_ref().unwrap_or(edit).is_stale(present)? {
+            return Ok(None);
+        }
+        let (merged, warnings) = edit.reconcile(present)?;
+        versions.new = new.as_ref().unwrap_or(&merged);
+        let admitted = self.admit_users(&versions, merged.clone())?;
+        let is_changed = admitted.settings.document() != present.document();
+        Ok(is_changed.then_some((admitted, warnings)))
     }
 
     /// Whether a managed file has changed since it was last loaded, and the settings have those changes.

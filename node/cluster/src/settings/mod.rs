@@ -17,6 +17,8 @@ pub mod storage_policy;
 pub(crate) mod used_backends;
 mod used_classes;
 mod used_targets;
+#[doc(hidden)]
+pub mod users;
 pub mod validator;
 
 pub use storage_policy::storage_policy;

@@ -1,19 +1,24 @@
-//! Applies the other site's change to a user that this site's settings declare.
+//! Applies the other site's change to a user that this site's settings or file declare.
 //!
 //! It edits the settings as an admin would, so an unchanged configuration file does not undo it.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use api_admin::port::Error;
-use node_config::ClusterSettings;
+use node_cluster::settings::users::{copy_user, declared_users, declares};
+use node_config::{ClusterSettings, access_keys};
 use raft_machine::queries;
 use raft_types::PrincipalName;
 use raft_types::current::Command;
-use raft_types::pair::catalog::{Entry, UserEntry};
+use raft_types::pair::catalog::{Entry, Put, UserEntry};
 use raft_types::records::{AccessKeyRecord, UserRecord};
+use raft_types::teams::EntityKind;
 use serde_json::{Value as Json, json};
 
 use super::super::channel::internal;
-use super::export::{Catalog, Item, Subject, declared_users, keys};
-use super::store::{Site, invalid, managed_user};
+use super::export::{Catalog, Item, Subject, keys};
+use super::store::{Site, invalid, managed_user, put_user};
 use crate::service::fault;
 use crate::users::validate::ensure;
 
@@ -21,7 +26,8 @@ pub(super) const DECLARED: &str = "a site's settings declare it; change it there
 
 impl Site<'_> {
     /// The commands that store a user's record. A declared user stays in the settings if they can express `new`.
-    /// Otherwise it becomes a managed user in the same batch, so that its keys never look deleted.
+    /// Otherwise it becomes a managed user in the same batch, so that its keys never look deleted. Any other user is
+    /// managed, unless this node's file has exactly `new`.
     pub(super) fn user(
         self,
         catalog: &Catalog,
@@ -29,24 +35,43 @@ impl Site<'_> {
         new: Option<&UserEntry>,
     ) -> Result<Vec<Command>, Error> {
         let managed = managed_user(catalog, name, new.map(|new| new.user.clone()))?;
-        // A managed user hides a declared one whose keys are revoked.
         let declared = catalog.declared.get(name.as_str());
-        if declared.is_none_or(|declared| declared.keys.is_empty() && new.is_some()) {
+        // A managed user hides a declared one whose keys are revoked.
+        let has_key = declared.is_some_and(|declared| !declared.keys.is_empty());
+        if !catalog.has_level_9 {
+            ensure(declared.is_none() || !has_key && new.is_some(), DECLARED)?;
             return Ok(vec![managed]);
         }
-        ensure(catalog.has_level_9, DECLARED)?;
-        Ok(match new.and_then(|new| with_user(catalog, name, new)) {
-            Some(settings) => {
-                if let (Some(old), Some(new)) = (declared, new) {
-                    self.check_pass_through(old, &new.user)?;
-                }
-                vec![self.replace_settings(catalog, &settings)?]
+        let replaced = queries::user(&catalog.view, name).map_err(fault)?;
+        let replaced = replaced.filter(|_| !has_key);
+        // Deleting a managed user also deletes its admin role and its entity.
+        let entity = catalog.entity(&EntityKind::User.key(name.as_str()));
+        let has_entity = entity.map_err(fault)?.is_some();
+        let stays_managed = replaced
+            .as_ref()
+            .is_some_and(|user| user.role.is_some() || has_entity);
+        let file = Arc::clone(&self.service.config.lock().cluster.file);
+        if let Some(new) = new.filter(|new| new.entity.is_none() && !stays_managed)
+            && let Some(settings) = with_user(catalog, &file.cluster_keys, name.as_str(), &new.user)
+        {
+            let allowed = self.check_pass_through(declared.unwrap_or(&UserRecord::default()), &new.user);
+            if declared.is_some() || allowed.is_ok() {
+                allowed?;
+                let mut commands = vec![self.replace_settings(catalog, &settings)?];
+                commands.extend(replaced.map(|user| put_user(name, user.revision, None)));
+                return Ok(commands);
             }
-            None => {
-                let settings = without_user(&catalog.settings, name)?;
-                vec![self.replace_settings(catalog, &settings)?, managed]
-            }
-        })
+        }
+        if declared.is_none() {
+            return Ok(vec![managed]);
+        }
+        let without = catalog
+            .settings
+            .edited(|all| copy_user(all, name.as_str(), &Json::Null));
+        Ok(vec![
+            self.replace_settings(catalog, &without.map_err(invalid)?)?,
+            managed,
+        ])
     }
 
     /// Pass-through buckets use this site's provider account, so the other site must not choose who reaches them.
@@ -96,9 +121,36 @@ pub(super) fn has_replaced_key(catalog: &Catalog, item: &Item, other: Option<&En
     !declared.keys.is_empty() && keys(other).iter().any(is_replaced)
 }
 
-/// `None` unless the edited settings give exactly this user.
-fn with_user(catalog: &Catalog, name: &PrincipalName, new: &UserEntry) -> Option<ClusterSettings> {
-    let ([key], None) = (new.user.keys.as_slice(), &new.entity) else {
+/// Whether this site's settings have changed a user that the primary, which sends `put`, has left as both had it. The
+/// same file may reach the standby first, and the primary has revoked nothing that narrowing would have to apply.
+pub(super) fn is_ahead(catalog: &Catalog, item: &Item, put: &Put) -> bool {
+    let Subject::User(name) = &item.subject else {
+        return false;
+    };
+    let declared = catalog.declared.get(name.as_str());
+    declared.is_some_and(|declared| !declared.keys.is_empty())
+        && put.ticket.is_none()
+        && put.stamps.last() == item.row.stamps.last()
+        && catalog.digest(put.entry.as_ref()) == item.row.digest
+}
+
+/// `None` unless the edited settings give exactly this user. They keep to the wording of this node's `file`, because
+/// any other counts as drift.
+fn with_user(catalog: &Catalog, file: &Json, name: &str, new: &UserRecord) -> Option<ClusterSettings> {
+    let attempt = |edit: &dyn Fn(&mut Json)| {
+        let settings = catalog.settings.edited(edit).ok()?;
+        let users = declared_users(&settings, &catalog.revoked);
+        (users.get(name) == Some(new)).then_some(settings)
+    };
+    let in_file = access_keys(file).find(|entry| declares(entry, name));
+    if in_file.is_some()
+        && let Some(settings) = attempt(&|all| copy_user(all, name, file))
+    {
+        return Some(settings);
+    }
+
+    let old = declared_users(&catalog.settings, &BTreeSet::new()).remove(name)?;
+    let ([old_key], [key]) = (old.keys.as_slice(), new.keys.as_slice()) else {
         return None;
     };
     let escaped = |text: &str| text.replace('$', "$$");
@@ -106,38 +158,35 @@ fn with_user(catalog: &Catalog, name: &PrincipalName, new: &UserEntry) -> Option
     let scopes = Vec::from_iter(key.scopes.iter().map(|scope| escaped(scope)));
     let prefix = scopes.first().and_then(|scope| Some(scope.split_once('/')?.1));
     let secret = escaped(std::str::from_utf8(&key.secret).ok()?);
-    let edited = catalog.settings.edited(|all| {
+    let edit = |all: &mut Json, create_buckets: Option<&Json>| {
         edit_key_lists(all, |list, is_of_users| {
-            for one in list.iter_mut().filter(|one| one["access_key_id"] == key.id) {
+            for one in list.iter_mut().filter(|one| declares(one, name)) {
+                one["access_key_id"] = json!(escaped(&key.id));
                 one["secret_access_key"] = json!(secret);
-                one["actions"] = json!(actions);
-                if is_of_users {
+                if key.actions != old_key.actions {
+                    one["actions"] = json!(actions);
+                }
+                if key.scopes != old_key.scopes && is_of_users {
                     one["scopes"] = json!(scopes);
-                    one["allowed_buckets"] = json!(new.user.buckets);
-                    one["create_buckets"] = new.user.create_buckets.into();
-                } else {
+                } else if key.scopes != old_key.scopes {
                     one["prefix"] = json!(prefix);
+                }
+                if is_of_users && new.buckets != old.buckets {
+                    one["allowed_buckets"] = json!(new.buckets);
+                }
+                if let Some(value) = create_buckets.filter(|_| is_of_users) {
+                    one["create_buckets"] = value.clone();
                 }
                 if let Some(fields) = one.as_object_mut() {
                     fields.retain(|_, value| !value.is_null() && *value != json!([]));
                 }
             }
         });
-    });
-    let settings = edited.ok()?;
-    let users = declared_users(&settings, &catalog.revoked);
-    (users.get(name.as_str()) == Some(&new.user)).then_some(settings)
-}
-
-fn without_user(settings: &ClusterSettings, name: &PrincipalName) -> Result<ClusterSettings, Error> {
-    let name = name.as_str().replace('$', "$$");
-    let edited = settings.edited(|all| {
-        edit_key_lists(all, |list, _| {
-            // A key without a name is a user of its own.
-            list.retain(|one| one["name"].as_str().or(one["access_key_id"].as_str()) != Some(name.as_str()));
-        });
-    });
-    edited.map_err(invalid)
+    };
+    // Its default follows `allowed_buckets`, so a value that the file lacks would outlast the file's next change of those.
+    let as_in_file = in_file.map(|entry| &entry["create_buckets"]);
+    let explicit = Json::Bool(new.create_buckets);
+    attempt(&|all| edit(all, as_in_file)).or_else(|| attempt(&|all| edit(all, Some(&explicit))))
 }
 
 /// Calls `edit` with `users` and `true`, and with each bucket's `credentials` and `false`.

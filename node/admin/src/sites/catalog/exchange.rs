@@ -13,7 +13,7 @@ use raft_types::secrets::{ChangeSecrets, Credential, Revoke};
 use raft_types::{BucketId, MillisUtc, Record};
 
 use super::super::channel::{Channel, internal};
-use super::declared::{DECLARED, has_replaced_key};
+use super::declared::{DECLARED, has_replaced_key, is_ahead};
 use super::export::{Catalog, Item, Subject, key_ids, keys};
 use super::levels::needs_level_9;
 use super::narrow::{adopted, narrower};
@@ -289,6 +289,7 @@ impl Site<'_> {
         let gives_way = put.ticket.is_some();
         // A restored primary has not deleted what it has never heard of.
         ensure(gives_way || !put.stamps.is_empty(), DIFFERS)?;
+        ensure(!is_ahead(catalog, &item, put), DECLARED)?;
         let is_known = item.is_known_to(&put.stamps);
         let is_reflected = catalog.is_reflected(&item, &put.stamps, new);
         let mut added = Vec::new();

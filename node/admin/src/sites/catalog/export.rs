@@ -6,7 +6,8 @@ use std::sync::Arc;
 use api_admin::port::Error;
 use bytes::Bytes;
 use node_cluster::settings::agreement::Agreement;
-use node_config::{AllowedBuckets, BucketCreation, ClusterSettings, CredentialSettings};
+use node_cluster::settings::users::declared_users;
+use node_config::ClusterSettings;
 use node_crypto::{ClusterSecret, Purpose};
 use raft::View;
 use raft_machine::{Fault, named_keys, pair, queries, secrets, teams};
@@ -319,41 +320,4 @@ fn named_key(key: &NamedKeyRecord) -> Entry {
     users.sort();
     let is_enabled = key.state == NamedKeyState::Enabled;
     Entry::Key(KeyEntry { is_enabled, users })
-}
-
-pub(super) fn declared_users(
-    settings: &ClusterSettings,
-    revoked: &BTreeSet<String>,
-) -> BTreeMap<String, UserRecord> {
-    let mut users = BTreeMap::<String, UserRecord>::new();
-    let mut add = |name: &str, key: &CredentialSettings, buckets: Vec<String>, creation: BucketCreation| {
-        let id = key.access_key_id.clone();
-        let scope = settings.key_scopes.get(&id).cloned().unwrap_or_default();
-        let user = users.entry(name.to_owned()).or_default();
-        user.buckets = buckets;
-        user.create_buckets = matches!(creation, BucketCreation::Allowed);
-        if !revoked.contains(&id) {
-            user.keys.push(AccessKeyRecord {
-                id,
-                secret: key.secret_access_key.expose().to_owned().into(),
-                actions: scope.actions,
-                scopes: scope.scopes,
-                ..AccessKeyRecord::default()
-            });
-        }
-    };
-    for user in &settings.users {
-        let buckets = match &user.allowed {
-            AllowedBuckets::All => vec!["*".to_owned()],
-            AllowedBuckets::Named(names) => names.iter().map(ToString::to_string).collect(),
-        };
-        add(user.name.as_str(), &user.credential, buckets, user.creation);
-    }
-    for bucket in &settings.buckets {
-        for key in &bucket.credentials {
-            let buckets = vec![bucket.name.to_string()];
-            add(&key.access_key_id, key, buckets, BucketCreation::Denied);
-        }
-    }
-    users
 }

@@ -56,6 +56,8 @@ pub(super) async fn sync(
         None => Instant::now(),
     };
     let site = Site { service, pair };
+    let retired = Box::pin(service.agreement.retire_duplicate_users()).await;
+    retired.map_err(|error| Error::Unavailable(node_common::chain(&error)))?;
     let (catalog, mut items) = survey(service).await?;
     let mut gone = Vec::new();
     if pair.state.sends() {

@@ -100,6 +100,7 @@ impl<'a> Findings<'a> {
         self.jobs();
         self.check("transfers", Self::transfers);
         self.check("access keys", Self::access_keys);
+        self.check("declared keys", Self::declared_keys);
         self.check("unencrypted objects", Self::unencrypted_objects);
         self.check("quarantines", Self::quarantines);
         self.check("clocks", Self::clocks);

@@ -1,13 +1,16 @@
 //! Problems of work that does not finish, and of credentials that will expire.
 
+use std::collections::BTreeSet;
+
 use api_admin::port::Error;
+use node_cluster::settings::users::{declared_users, is_stale_key};
 use node_common::findings::Code;
 use node_common::human::span;
 use node_crypto::Purpose;
 use node_identity::grants::key_status;
 use node_planner::repair::Obstacle;
 use node_storage::jobs::{JobId, Progress};
-use raft_machine::{Fault, queries};
+use raft_machine::{Fault, queries, secrets};
 use raft_types::records::BackendState;
 
 use super::Findings;
@@ -138,6 +141,42 @@ impl Findings<'_> {
                 conversion.name()
             );
             self.add(Code::ConversionIncomplete, what);
+        }
+        Ok(())
+    }
+
+    /// The keys of declared users that a site pair has revoked, or of which it has left a stale copy.
+    pub(super) fn declared_keys(&mut self) -> Result<(), Fault> {
+        // Each node reports settings that it cannot read.
+        let Ok((_, settings)) = self.service.agreement.shared_in(self.view) else {
+            return Ok(());
+        };
+        let revoked = secrets::revoked_access_keys(self.view)?;
+        let mut users = declared_users(&settings, &BTreeSet::new());
+        for (name, user) in &mut users {
+            for key in user.keys.extract_if(.., |key| revoked.contains(&key.id)) {
+                let what = format!(
+                    "access key {} of user {name} is in the settings, but the site pair has revoked its id for good; \
+                     declare a key with a new id, or remove the entry",
+                    key.id
+                );
+                self.add_about(Code::SitePairUnhealthy, name, what);
+            }
+        }
+        for (name, managed) in queries::users(self.view)? {
+            let Some(declared) = users.get(name.as_str()) else {
+                continue;
+            };
+            for key in &managed.keys {
+                if key.disabled && is_stale_key(key, declared) {
+                    let what = format!(
+                        "user {name} has a stale, disabled copy of access key {id} beside the key in the settings; delete \
+                         it with `holdfast admin access access-keys delete {id}`, which leaves the key in the settings valid",
+                        id = key.id
+                    );
+                    self.add_about(Code::SitePairUnhealthy, name.as_str(), what);
+                }
+            }
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ mod rehearsals;
 mod resolving;
 mod revocations;
 mod roles;
+mod shared_file;
 mod switches;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +23,7 @@ use api_s3::port::{self, Caller, ObjectGateway};
 use futures_util::future::BoxFuture;
 use node_backend::plain::{Attribute, Head, ListQuery, NewVersion, Page, PlainStore, Reread, VersionedStore};
 use node_backend::{ByteRange, ReadBody, Reply};
-use node_config::Loader;
+use node_config::{ClusterSettings, Loader};
 use node_storage::objects::site_handler::SiteHandler;
 use node_storage::objects::{AccessPolicy, ReadGranted, SessionRequest};
 use node_storage::testing::{Options, World, bytes};
@@ -85,16 +86,9 @@ impl Node {
     }
 
     async fn load(&self, yaml: &str) {
-        let text = format!("backends: [{{name: memory-1, type: memory}}]\n{yaml}");
-        let settings = Box::new(
-            Loader::new()
-                .text("test", text.as_str())
-                .load()
-                .unwrap()
-                .config
-                .cluster,
-        );
+        let settings = settings_of(yaml);
         Box::pin(self.service.agreement.reach(&settings)).await.unwrap();
+        self.service.config.lock().cluster = *settings;
     }
 
     async fn execute(&self, command: Command) -> Outcome {
@@ -414,6 +408,18 @@ impl VersionedStore for Link {
         let served = tokio::spawn(async move { node.post(caller, request).await });
         Box::pin(async move { Ok(served.await.unwrap().unwrap().encode()) })
     }
+}
+
+fn settings_of(yaml: &str) -> Box<ClusterSettings> {
+    let text = format!("backends: [{{name: memory-1, type: memory}}]\n{yaml}");
+    Box::new(
+        Loader::new()
+            .text("test", text.as_str())
+            .load()
+            .unwrap()
+            .config
+            .cluster,
+    )
 }
 
 fn has_secret(message: &[u8]) -> bool {
