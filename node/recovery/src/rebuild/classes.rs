@@ -68,6 +68,13 @@ fn redundancy(blobs: &[Locations], counts: impl Fn(BackendId) -> bool) -> u32 {
     blobs.iter().map(of_blob).min().unwrap_or(0)
 }
 
+/// All backends but the off-site one, whose copy is no part of any replication factor.
+pub(super) fn ordinary_backends(view: &View, policy: &StoragePolicy) -> Result<Vec<BackendId>, Fault> {
+    let mut backends = queries::backends(view)?;
+    backends.retain(|(_, row)| !policy.is_offsite(&row.name));
+    Ok(backends.into_iter().map(|(id, _)| id).collect())
+}
+
 impl Classes {
     pub(super) fn of(view: &View, policy: &StoragePolicy, bucket: &BucketName) -> Result<Self, Fault> {
         let mut classes = Self::default();
@@ -91,7 +98,7 @@ impl Classes {
             let own_factor = policy.buckets.get(bucket).and_then(|own| own.factor);
             classes.all.push(Class {
                 name: StorageClass::Standard,
-                backends: queries::backends(view)?.into_iter().map(|(id, _)| id).collect(),
+                backends: ordinary_backends(view, policy)?,
                 factor: own_factor.unwrap_or(policy.replication.factor),
                 coding: None,
             });

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use node_storage::replicas::StoragePolicy;
 use node_storage::rows;
 use raft::{NewLife, Rebuilding, View};
 use raft_machine::apply::{RecoveryStep, Revocation};
@@ -12,6 +13,7 @@ use raft_types::history::{ChangeHistory, HistoryChange};
 use raft_types::records::{FindingKind, FindingRecord, Replica, ReplicaState};
 use raft_types::{BackendId, BucketId, Incarnation};
 
+use super::classes::ordinary_backends;
 use super::{RebuildError, Remains};
 
 /// Applies rebuild steps and surfaces every rejection.
@@ -121,11 +123,20 @@ impl Draft {
         self.adopt(Adopt::Finding(NewFinding { kind, record }), "a finding")
     }
 
-    /// Replicas that only the backup knows of, on a backend that is left out, do not count. Shards of a k+m coding
-    /// count as m+1 replicas.
-    pub(crate) fn blobs_with_more_replicas(&self, than: u32, remains: &Remains) -> Result<u64, RebuildError> {
-        let is_found =
-            |replica: &&Replica| replica.state == ReplicaState::Present && remains.reads(replica.backend);
+    /// Counts the replicas that the planner compares with the factor: not the off-site copy, and shards of a k+m coding
+    /// as m+1. Replicas that only the backup knows of, on a backend that is left out, do not count either.
+    pub(crate) fn blobs_with_more_replicas(
+        &self,
+        than: u32,
+        policy: &StoragePolicy,
+        remains: &Remains,
+    ) -> Result<u64, RebuildError> {
+        let ordinary = ordinary_backends(&self.view(), policy)?;
+        let is_found = |replica: &&Replica| {
+            replica.state == ReplicaState::Present
+                && ordinary.contains(&replica.backend)
+                && remains.reads(replica.backend)
+        };
         let mut count = 0;
         for row in rows::live_blobs(&self.view()) {
             let (_, record) = row?;

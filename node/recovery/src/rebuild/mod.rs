@@ -242,7 +242,7 @@ impl Rebuild<'_> {
         let transfers = self.list_originals(draft, &catalog).await?;
         transfers.record_missing(&catalog, draft)?;
         survivors::note_all(&scan, &transfers, draft)?;
-        let surplus = draft.blobs_with_more_replicas(factor, self.remains)?;
+        let surplus = draft.blobs_with_more_replicas(factor, &policy, self.remains)?;
         // The settings of a backup can be changed only in a cluster that runs.
         if surplus > 0 && !keeps_settings && !self.choices.drop_surplus {
             return Err(RebuildError::Surplus {

@@ -192,6 +192,18 @@ async fn what_a_destroyed_key_has_wrapped_is_never_rebuilt() {
 }
 
 #[tokio::test]
+async fn the_offsite_copy_is_no_surplus() {
+    let mut site = Site::new(Options::two_copies()).await;
+    site.put("key", 1).await;
+    site.options.copies = 1;
+    let offsite = node_storage::replicas::ListedBackend::OFFSITE;
+    site.old
+        .change_policy(|policy| policy.backends[1].domain = Some(offsite.to_owned()));
+    assert_eq!(site.run().await.unwrap().summary.surplus, 0);
+    site.old.shutdown().await;
+}
+
+#[tokio::test]
 async fn copies_that_the_factor_of_the_file_would_delete_need_the_word_of_the_operator() {
     let mut site = Site::new(Options::two_copies()).await;
     site.put("key", 1).await;
