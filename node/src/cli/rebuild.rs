@@ -5,21 +5,28 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use indicatif::{HumanBytes, ProgressBar};
 use node_cluster::backup::fetch::Fetched;
+use node_cluster::backup::lineage::Lineage;
 use node_config::{Config, NodeConfig};
 use node_recovery::destination::{Destination, replaced_folders};
 use node_recovery::rebuild::draft::Draft;
 use node_recovery::rebuild::{
-    Choices, Progress, RebuildError, Rebuilt, Summary, Unencrypted, later_writes, offline,
+    Choices, Forks, Progress, RebuildError, Rebuilt, Summary, Unencrypted, later_writes, offline,
 };
 use node_recovery::revocations::{LaterStates, carry_marks, lost_without_backup};
-use raft_machine::queries;
+use raft_machine::{Fault, queries};
 use raft_types::named_key::KeyName;
 use raft_types::records::FindingKind;
 use raft_types::{BackendName, BlobId, BucketName, InvalidName, NodeName, PrincipalName};
 
-use super::recover::{IncarnationError, automatic_backup, finish, load, print_time, runtime, warn};
+use super::recover::{
+    IncarnationError, automatic_backup, finish, lineage_of, load, print_time, runtime, warn,
+};
 use super::{CommandError, print_line};
 use crate::assembly::Restore;
+
+const OTHER_HISTORY: &str = "the backends hold writes from before a rollback, or from a copy, and the later PUT of \
+    each key has won. `holdfast admin backups rebuild list superseded` and `list skipped` name the PUTs that are left \
+    out. That history's deletes, copies and multipart completions are not recovered, and cannot be listed";
 
 #[derive(Args)]
 pub(super) struct RebuildArgs {
@@ -113,7 +120,11 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         }
         (old, _) => old,
     };
-    if own.as_ref().is_some_and(|own| own.conflict.is_none()) && earlier.is_none() {
+    if let Some(own) = own
+        .as_ref()
+        .filter(|own| own.conflict.is_none() && earlier.is_none())
+        && !runtime.block_on(has_forked_from_backups(&config, own))?
+    {
         let error = raft::Error::NotEmpty {
             path: local.data_dir.clone(),
         };
@@ -134,7 +145,8 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     if named.is_some() {
         later.own = own.take();
     }
-    let newest = automatic.into_iter().chain(own).max_by_key(Fetched::position);
+    let mut backups = automatic.map_or_else(Vec::new, Fetched::into_histories);
+    let newest = choose_base(own, &mut backups).map_err(RebuildError::from)?;
     if newest.as_ref().is_some_and(|newest| newest.conflict.is_some()) {
         // Its time is that of the last start, and says nothing about the changes that it lacks.
         print_line("based on      this node's metadata")?;
@@ -148,26 +160,44 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
             newest,
         )?;
     }
+    runtime.block_on(later.add_replaced(&config));
+    if let Some(named) = &named {
+        later.origin = Some(lineage_of(named)?);
+        runtime.block_on(later.add_backups(&config, named.about.incarnation.counter, &drop));
+    } else if let Some(newest) = &newest {
+        later.origin = Some(newest.lineage().map_err(RebuildError::from)?);
+        // The other history's backups can hold revocations.
+        if !is_automatic {
+            runtime.block_on(later.add_backups(&config, newest.position().0, &drop));
+        }
+    }
+    later.backups.extend(backups);
+    let mut forks = later.forks().map_err(RebuildError::from)?;
+    if let Some(newest) = newest
+        .as_ref()
+        .filter(|newest| newest.has_forked_backups || newest.is_split())
+    {
+        forks.add(newest.position().0);
+    }
     let later_writes = match earlier.as_ref().zip(newest.as_ref()) {
         Some((earlier, newest)) => {
+            check_same_history(earlier, newest, &forks)?;
             runtime.block_on(later_writes::find(&config, earlier, &newest.state.view(), &warn))?
         }
         None => Vec::new(),
     };
-    runtime.block_on(later.add_replaced(&config));
-    if let Some(named) = &named {
-        runtime.block_on(later.add_backups(&config, named.about.incarnation.counter, &drop));
-    } else if let Some(own) = newest.as_ref().filter(|newest| newest.conflict.is_some()) {
-        // The other history's backups can hold revocations.
-        runtime.block_on(later.add_backups(&config, own.position().0, &drop));
-    }
     let file = newest.map(|newest| newest.into_file(local)).transpose()?;
     let backup = named.or(file.as_ref().map(|file| check(file.path())).transpose()?);
 
     let spinner = ProgressBar::new_spinner();
     let show =
         |done: Progress| spinner.set_message(format!("{} replicas, {}", done.copies, HumanBytes(done.bytes)));
-    let view = earlier.as_ref().map(|earlier| earlier.state.view());
+    let base = offline::StartingStates {
+        backup: backup.as_ref(),
+        earlier: earlier.as_ref().map(|earlier| earlier.state.view()),
+        forks,
+        last_change: later.origin.as_ref().and_then(Lineage::last_change_time),
+    };
     let members = destination.members(&arguments.dead);
     let amend = |draft: &mut Draft| {
         later_writes::note_missing(draft, &later_writes)?;
@@ -184,15 +214,7 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         warn: &|message| spinner.suspend(|| warn(message)),
         amend: &amend,
     };
-    let rebuilt = runtime.block_on(offline::rebuild(
-        &config,
-        store,
-        backup.as_ref(),
-        view,
-        members,
-        &choices,
-        hooks,
-    ));
+    let rebuilt = runtime.block_on(offline::rebuild(&config, store, base, members, &choices, hooks));
     spinner.finish_and_clear();
     let Rebuilt { incarnation, summary } = rebuilt?;
     print_line(&format!(
@@ -200,8 +222,42 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         incarnation.cluster,
         found(&summary)
     ))?;
+    if summary.has_other_history {
+        warn(OTHER_HISTORY.to_owned());
+    }
     super::recover::print_purge_reminder();
     finish(destination, local, &incarnation).map(|()| print_next_step())
+}
+
+/// Whether the automatic backups show another history, which the node has not noticed yet.
+async fn has_forked_from_backups(config: &Config, own: &Fetched) -> Result<bool, RebuildError> {
+    let mut later = LaterStates {
+        origin: Some(own.lineage()?),
+        ..LaterStates::default()
+    };
+    later.add_backups(config, own.position().0, &drop).await;
+    later
+        .backups
+        .retain(|backup| backup.state.identity() == own.state.identity());
+    Ok(later.forks()?.has_any_from(own.position().0))
+}
+
+/// The node's metadata, unless one of `backups`, which are newest first, continues it. Removes that one.
+fn choose_base(own: Option<Fetched>, backups: &mut Vec<Fetched>) -> Result<Option<Fetched>, Fault> {
+    Ok(match own {
+        Some(own) => Some(own.take_successor(backups)?.unwrap_or(own)),
+        None => (!backups.is_empty()).then(|| backups.remove(0)),
+    })
+}
+
+/// An undelete takes each difference between its two states for a later change, so they must be of one history.
+fn check_same_history(earlier: &Fetched, newest: &Fetched, forks: &Forks) -> Result<(), RebuildError> {
+    let incarnation = newest.position().0;
+    let may_have_forked = earlier.position().0 == incarnation && forks.has_any_from(incarnation);
+    if may_have_forked && !newest.lineage()?.contains(&earlier.lineage()?) {
+        return Err(RebuildError::UntilAcrossHistories);
+    }
+    Ok(())
 }
 
 fn is_unaccepted(metadata: &Fetched) -> bool {

@@ -6,20 +6,21 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use node_cluster::attachment::standalone_disk;
 use node_cluster::backup::fetch::{Fetched, fetch};
+use node_cluster::backup::lineage::Lineage;
 use node_config::{Config, Loader, NodeConfig, PeerConfig, Problems};
 use node_recovery::destination::Destination;
 use node_recovery::incarnation::NewLifeError;
 use node_recovery::rebuild::RebuildError;
 use node_recovery::rebuild::draft::Draft;
-use node_recovery::restore::{Loss, Report, list_absent};
+use node_recovery::restore::{Loss, Report, list_absent, list_unshared};
 use node_recovery::revocations::{AccessReport, LaterStates, carry_marks};
 use node_storage::replicas::markers::Conflict;
 use raft::{NewLife, Survey};
 use raft_machine::feed;
-use raft_types::{MillisUtc, NodeName};
+use raft_types::{IncarnationCounter, MillisUtc, NodeName};
 
 use super::{CommandError, print_line};
-use crate::assembly::{LifeSign, Others, Recovery};
+use crate::assembly::{LifeSign, Others, Recovery, Restore};
 
 /// Failure to start a new incarnation.
 #[derive(Debug, thiserror::Error)]
@@ -136,6 +137,7 @@ fn stage(config: &Config, recovery: Recovery, accepts_loss: bool) -> Result<Draf
     let survey = recovery.survey.clone();
     // A survivor without a `cluster` section has no secret. Its settings then count as not compared.
     let secret = node_recovery::incarnation::earlier_secret(&config.node).ok();
+    let fingerprints = recovery.log_fingerprints();
     let mut draft = Draft::new(recovery.stage().map_err(IncarnationError::from)?);
     let mut later = LaterStates::default();
     runtime()?.block_on(later.add_backups(config, survey.incarnation.counter, &warn));
@@ -143,6 +145,14 @@ fn stage(config: &Config, recovery: Recovery, accepts_loss: bool) -> Result<Draf
         Conflict::of_incarnation(&draft.view(), survey.incarnation.counter).map_err(RebuildError::from)?;
     let halted_at = conflict.as_ref().and_then(|conflict| conflict.halted_at);
     let position = (survey.incarnation.counter, halted_at.unwrap_or(survey.last_index));
+    let lineage = Lineage::new(
+        &draft.view(),
+        survey.incarnation,
+        survey.last_index,
+        fingerprints,
+        conflict.as_ref(),
+    );
+    later.origin = Some(lineage.map_err(RebuildError::from)?);
     // If this node went on serving in a conflict, the backups may be a copy's, which must not decide its access.
     let none = LaterStates::default();
     let is_split = conflict.as_ref().is_some_and(Conflict::is_split);
@@ -153,21 +163,22 @@ fn stage(config: &Config, recovery: Recovery, accepts_loss: bool) -> Result<Draf
     if event_clock.is_some() {
         warn(feed::SEQUENCER_WARNING.to_owned());
     }
-    if let Some(backup) = later.backups.last().filter(|backup| backup.position() > position) {
-        let print = |loss: Loss| {
-            let line = format!("lost          {}", loss.because("this node is behind the backup"));
-            let _ = print_line(&node_common::human::printable(&line));
+    let lost = list_missed_versions(&later, &draft, position, is_split)?;
+    if lost > 0 && !accepts_loss && conflict.is_none() {
+        let has_forked = later
+            .forks()
+            .map_err(RebuildError::from)?
+            .has_any_from(position.0);
+        let remedy = if has_forked {
+            "run `holdfast rebuild`, which keeps the PUTs of both histories"
+        } else {
+            "run `holdfast restore` instead"
         };
-        let report = Report {
-            warn: &warn,
-            lost: &print,
-        };
-        let lost = list_absent(&backup.state.view(), &draft.view(), &|_| true, &report)?;
-        if lost > 0 && !accepts_loss {
-            let refusal = "the automatic backups have the listed versions, which this node lacks, so nothing was changed; \
-                           run `holdfast restore` instead, or pass --accept-loss";
-            return Err(CommandError::Other(refusal.into()));
-        }
+        let refusal = format!(
+            "the automatic backups have the listed versions, which this node lacks, so nothing was changed; {remedy}, \
+             or pass --accept-loss"
+        );
+        return Err(CommandError::Other(refusal.into()));
     }
     if let Some(conflict) = conflict.filter(|_| !accepts_loss) {
         let refusal = format!(
@@ -178,6 +189,46 @@ fn stage(config: &Config, recovery: Recovery, accepts_loss: bool) -> Result<Draf
         return Err(CommandError::Other(refusal.into()));
     }
     Ok(draft)
+}
+
+/// Prints the versions that the newest automatic backups have and the recovered node lacks. Returns their number.
+fn list_missed_versions(
+    later: &LaterStates,
+    draft: &Draft,
+    position: (IncarnationCounter, u64),
+    is_split: bool,
+) -> Result<u64, RebuildError> {
+    let print = |loss: Loss| {
+        let line = format!("lost          {}", loss.because("this node is behind the backup"));
+        let _ = print_line(&node_common::human::printable(&line));
+    };
+    let report = Report {
+        warn: &warn,
+        lost: &print,
+        left_out: &drop,
+    };
+    let newest = later.backups.iter().map(|backup| backup.position().0).max();
+    let mut lost = 0;
+    for backup in later
+        .backups
+        .iter()
+        .filter(|backup| Some(backup.position().0) == newest)
+    {
+        let view = backup.state.view();
+        let history = later.compare_history(backup)?;
+        if backup.position().0 == position.0 && (is_split || history.has_forked) {
+            lost += list_unshared(&view, &draft.view(), history.shared_through, &|_| true, &report)?;
+        } else if backup.position() > position {
+            lost += list_absent(&view, &draft.view(), &|_| true, &report)?;
+        }
+    }
+    Ok(lost)
+}
+
+/// The history of a backup file.
+pub(super) fn lineage_of(backup: &Restore) -> Result<Lineage, CommandError> {
+    let state = Fetched::from_copy(&mut backup.copy().map_err(IncarnationError::from)?)?;
+    Ok(state.lineage().map_err(RebuildError::from)?)
 }
 
 /// Prints what a recovery takes back, which revocations it keeps, and which it may undo.
@@ -220,12 +271,12 @@ pub(super) fn warn(warning: String) {
     eprintln!("holdfast: warning: {}", node_common::human::printable(&warning));
 }
 
+pub(super) fn time_of(fetched: &Fetched) -> Result<jiff::Timestamp, RebuildError> {
+    Ok(jiff::Timestamp::from_millisecond(fetched.state.time()?.0.cast_signed()).unwrap_or_default())
+}
+
 pub(super) fn print_time(label: &str, fetched: &Fetched) -> Result<(), CommandError> {
-    let time = fetched.state.time().map_err(RebuildError::from)?;
-    print_line(&format!(
-        "{label:<13} {}",
-        jiff::Timestamp::from_millisecond(time.0.cast_signed()).unwrap_or_default()
-    ))
+    print_line(&format!("{label:<13} {}", time_of(fetched)?))
 }
 
 /// Puts a new incarnation in place, and prints what to do next.

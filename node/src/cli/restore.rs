@@ -4,17 +4,21 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use node_cluster::backup::fetch::{Fetched, fetch, temporary_folder};
+use node_cluster::backup::lineage::Lineage;
 use node_common::human::printable;
 use node_config::Config;
 use node_recovery::destination::{Destination, read_folder};
 use node_recovery::incarnation::open_folder;
 use node_recovery::rebuild::RebuildError;
-use node_recovery::restore::{Report, Staged, Totals};
+use node_recovery::restore::{Report, Staged, Totals, list_unshared};
 use node_recovery::revocations::{LaterStates, carry_marks};
+use raft_types::records::ObjectRecord;
 use raft_types::{MillisUtc, NodeName};
 use tempfile::NamedTempFile;
 
-use super::recover::{IncarnationError, automatic_backup, finish, load, print_time, runtime, warn};
+use super::recover::{
+    IncarnationError, automatic_backup, finish, lineage_of, load, print_time, runtime, time_of, warn,
+};
 use super::{CommandError, print_line};
 use crate::assembly::Restore;
 
@@ -37,7 +41,7 @@ pub(super) struct RestoreArgs {
     /// cluster may be running.
     #[arg(long)]
     dry_run: bool,
-    /// Restore although the versions and uploads that the report lists are lost.
+    /// Restore although the versions, uploads and writes that the report lists are lost.
     #[arg(long)]
     accept_loss: bool,
     /// Restore although a backend or a file of the automatic backups cannot be read, and may hold later changes.
@@ -48,9 +52,19 @@ pub(super) struct RestoreArgs {
     dead: Vec<NodeName>,
 }
 
+/// The states that the arguments select.
+enum Candidates {
+    File(Restore),
+    /// The last state of each history, newest first.
+    States(Vec<Fetched>),
+}
+
+/// The state to restore.
 struct Source {
     backup: Restore,
+    lineage: Lineage,
     may_be_stale: bool,
+    has_forked_backups: bool,
     _file: Option<NamedTempFile>,
 }
 
@@ -58,12 +72,7 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
     let config = load(&arguments.config)?;
     let local = &config.node;
     let runtime = runtime()?;
-    let source = read_source(arguments, &config)?;
-    let about = &source.backup.about;
-    print_line(&format!(
-        "cluster       {}\nincarnation   {}\nlast entry    {} in term {}\nsize          {} bytes",
-        about.cluster, about.incarnation.counter, about.index, about.term, about.bytes
-    ))?;
+    let candidates = find(arguments, &config)?;
 
     let scratch = arguments.dry_run.then(temporary_folder).transpose()?;
     let (mut destination, store) = match &scratch {
@@ -75,6 +84,14 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
         ),
         None => runtime.block_on(Destination::open(local, &warn))?,
     };
+    // A time selects the history by itself.
+    let own = destination.old.as_ref().filter(|_| arguments.until.is_none());
+    let (source, other_histories) = choose(candidates, own, &config)?;
+    let about = &source.backup.about;
+    print_line(&format!(
+        "cluster       {}\nincarnation   {}\nlast entry    {} in term {}\nsize          {} bytes",
+        about.cluster, about.incarnation.counter, about.index, about.term, about.bytes
+    ))?;
     if let Some(begun) = store.completed_life().map_err(RebuildError::from)? {
         return finish(destination, local, &begun);
     }
@@ -86,14 +103,8 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
             .map_err(IncarnationError::from)?;
     }
 
-    // If the output is broken, the totals fail to print too.
-    let report = Report {
-        warn: &warn,
-        lost: &|loss| drop(print_line(&printable(&format!("lost          {loss}")))),
-    };
-    let mut staged = runtime.block_on(Staged::new(&config, store, &source.backup, &report))?;
-
     let mut later = LaterStates {
+        origin: Some(source.lineage.clone()),
         own: destination.old.take(),
         ..LaterStates::default()
     };
@@ -105,7 +116,21 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
     }
     if is_earlier {
         runtime.block_on(later.add_backups(&config, about.incarnation.counter, &drop));
+    } else {
+        later.backups = other_histories;
     }
+    let mut forks = later.forks().map_err(RebuildError::from)?;
+    if source.has_forked_backups {
+        forks.add(about.incarnation.counter);
+    }
+
+    // If the output is broken, the totals fail to print too.
+    let report = Report {
+        warn: &warn,
+        lost: &|loss| drop(print_line(&printable(&format!("lost          {loss}")))),
+        left_out: &|write| drop(print_line(&printable(&format!("left out      {write}")))),
+    };
+    let mut staged = runtime.block_on(Staged::new(&config, store, &source.backup, forks, &report))?;
     compare_with_later(&mut staged, &source, &later, arguments.until, &report)?;
     print_totals(&staged)?;
     if goes_back {
@@ -132,7 +157,8 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
     }
 
     let stale = (source.may_be_stale && !arguments.accept_stale).then(|| STALE.to_owned());
-    let loss = describe_loss(staged.totals).filter(|_| !arguments.accept_loss);
+    let losses = [describe_loss(staged.totals), describe_left_out(&staged)];
+    let loss = losses.into_iter().flatten().filter(|_| !arguments.accept_loss);
     if let Some(refusal) = stale
         .into_iter()
         .chain(loss)
@@ -160,56 +186,135 @@ fn compare_with_later(
     report: &Report<'_>,
 ) -> Result<(), CommandError> {
     let position = source.backup.position();
-    // With a time, leaving out later versions is the purpose. But the backups may end before that time.
-    let is_at_end = later.backups.iter().all(|backup| backup.position() <= position);
-    let is_expected = |object: &raft_types::records::ObjectRecord| {
-        until.is_none_or(|until| is_at_end && object.modified.0.cast_signed() <= until.as_millisecond())
-    };
-    let backups = later.backups.iter().filter(|_| until.is_some());
-    match backups.chain(&later.own).max_by_key(|state| (state.is_split(), state.position())) {
-        Some(newer) if newer.is_split() || newer.position() > position => {
-            staged.compare(&newer.state.view(), &is_expected, report)?;
+    let backups = later
+        .backups
+        .iter()
+        .filter(|backup| until.is_some() || backup.has_forked_backups);
+    let mut same_history = Vec::new();
+    let mut forked = Vec::new();
+    for state in later.own.iter().chain(backups) {
+        let history = later.compare_history(state).map_err(RebuildError::from)?;
+        if history.has_forked {
+            forked.push((state, history.shared_through));
+        } else {
+            same_history.push(state);
         }
+    }
+
+    // With a time, leaving out later versions is the purpose. But the backups may end before that time.
+    let is_own = |state: &Fetched| later.own.as_ref().is_some_and(|own| std::ptr::eq(own, state));
+    let is_at_end = same_history
+        .iter()
+        .all(|state| is_own(state) || state.position() <= position);
+    let is_before_until = |object: &ObjectRecord| {
+        until.is_none_or(|until| object.modified.0.cast_signed() <= until.as_millisecond())
+    };
+    let is_expected = |object: &ObjectRecord| (until.is_none() || is_at_end) && is_before_until(object);
+    match same_history.iter().max_by_key(|state| state.position()) {
+        Some(newer) if newer.position() > position => staged.compare(&newer.state.view(), &is_expected, report)?,
         _ if until.is_some() && later.own.is_none() => warn(
             "the backups end before that time, so any writes in between are left out; `holdfast rebuild` finds them on the backends".to_owned(),
         ),
         _ => {}
     }
+
+    // The node's metadata comes first, and has everything that its own history's backups have.
+    let mut compared = Vec::<Lineage>::new();
+    for (state, shared_through) in forked {
+        let lineage = state.lineage().map_err(RebuildError::from)?;
+        if !compared.iter().any(|known| known.contains(&lineage)) {
+            let restored = staged.draft.view();
+            staged.totals.lost_versions += list_unshared(
+                &state.state.view(),
+                &restored,
+                shared_through,
+                &is_before_until,
+                report,
+            )?;
+            compared.push(lineage);
+        }
+    }
     Ok(())
 }
 
-fn read_source(arguments: &RestoreArgs, config: &Config) -> Result<Source, CommandError> {
-    let check =
-        |file: &Path| Restore::check_and_warn(&config.node, file, &warn).map_err(IncarnationError::from);
+fn check_file(config: &Config, file: &Path) -> Result<Restore, IncarnationError> {
+    Ok(Restore::check_and_warn(&config.node, file, &warn)?)
+}
+
+fn find(arguments: &RestoreArgs, config: &Config) -> Result<Candidates, CommandError> {
     let refusal = |why: &str| CommandError::Other(why.into());
-    let fetched = match &arguments.backup {
-        None => automatic_backup(config, arguments.until)?.ok_or_else(|| {
-            refusal("the backends hold no automatic backup; name a backup file, or run `holdfast rebuild`")
-        })?,
-        Some(file) if !file.is_dir() => {
-            return Ok(Source {
-                backup: check(file)?,
+    match &arguments.backup {
+        None => {
+            let newest = automatic_backup(config, arguments.until)?.ok_or_else(|| {
+                refusal(
+                    "the backends hold no automatic backup; name a backup file, or run `holdfast rebuild`",
+                )
+            })?;
+            Ok(Candidates::States(newest.into_histories()))
+        }
+        Some(file) if !file.is_dir() => Ok(Candidates::File(check_file(config, file)?)),
+        Some(folder) if folder.join("IDENTITY").is_file() => Ok(Candidates::States(vec![
+            runtime()?.block_on(read_replaced(config, folder))?,
+        ])),
+        Some(_) => Err(refusal(
+            "that folder holds no metadata; name a backup file, or a folder `replaced-N` of the data directory",
+        )),
+    }
+}
+
+/// Takes the newest history and returns the others too. Metadata in a conflict is replaced by a history that it lacks,
+/// because `recover` and `rebuild` are the commands that keep its own.
+fn choose(
+    candidates: Candidates,
+    own: Option<&Fetched>,
+    config: &Config,
+) -> Result<(Source, Vec<Fetched>), CommandError> {
+    let mut states = match candidates {
+        Candidates::States(states) => states,
+        Candidates::File(backup) => {
+            let source = Source {
+                lineage: lineage_of(&backup)?,
+                backup,
                 may_be_stale: false,
+                has_forked_backups: false,
                 _file: None,
-            });
-        }
-        Some(folder) if folder.join("IDENTITY").is_file() => {
-            runtime()?.block_on(read_replaced(config, folder))?
-        }
-        Some(_) => {
-            return Err(refusal(
-                "that folder holds no metadata; name a backup file, or a folder `replaced-N` of the data directory",
-            ));
+            };
+            return Ok((source, Vec::new()));
         }
     };
+    let lineage_of_state = |state: &Fetched| state.lineage().map_err(RebuildError::from);
+    let mut chosen = 0;
+    if let Some(own) = own.filter(|own| own.conflict.is_some()) {
+        let own = lineage_of_state(own)?;
+        let lineages = states
+            .iter()
+            .map(lineage_of_state)
+            .collect::<Result<Vec<_>, _>>()?;
+        chosen = lineages
+            .iter()
+            .position(|lineage| !own.contains(lineage))
+            .unwrap_or(0);
+    }
+    let fetched = states.remove(chosen);
     print_time("backup of", &fetched)?;
+    for older in &states[chosen..] {
+        let end = time_of(older)?;
+        warn(format!(
+            "the backups also hold another history; to restore that one, pass `--until {end}`"
+        ));
+    }
+    let lineage = lineage_of_state(&fetched)?;
     let may_be_stale = fetched.may_be_stale;
+    let has_forked_backups = fetched.has_forked_backups;
     let file = fetched.into_file(&config.node)?;
-    Ok(Source {
-        backup: check(file.path())?,
+    let source = Source {
+        backup: check_file(config, file.path())?,
+        lineage,
         may_be_stale,
+        has_forked_backups,
         _file: Some(file),
-    })
+    };
+    Ok((source, states))
 }
 
 /// A follower's metadata can be behind the automatic backups of its incarnation.
@@ -218,27 +323,30 @@ async fn read_replaced(config: &Config, folder: &Path) -> Result<Fetched, Comman
     if own.is_split() {
         return Ok(own);
     }
-    match fetch(config, MillisUtc(u64::MAX), Some(own.position().0), &warn).await {
-        Ok(Some(mut backup))
-            if backup.state.identity() == own.state.identity() && backup.position() > own.position() =>
-        {
-            warn(
-                "the folder is behind the automatic backups of its incarnation, so those are used".to_owned(),
-            );
-            backup.may_be_stale = false;
-            return Ok(backup);
-        }
-        Ok(_) => {}
-        Err(error) => warn(format!(
+    let newest = fetch(config, MillisUtc(u64::MAX), Some(own.position().0), &warn).await;
+    let newest = newest.unwrap_or_else(|error| {
+        warn(format!(
             "cannot check whether the folder is behind the automatic backups: {error}"
-        )),
-    }
-    Ok(own)
+        ));
+        None
+    });
+    let mut backups = newest.map_or_else(Vec::new, Fetched::into_histories);
+    backups.retain(|backup| backup.state.identity() == own.state.identity());
+    let Some(mut backup) = own.take_successor(&mut backups).map_err(RebuildError::from)? else {
+        return Ok(own);
+    };
+    warn("the folder is behind the automatic backups of its incarnation, so those are used".to_owned());
+    backup.may_be_stale = false;
+    Ok(backup)
 }
 
 fn print_totals(
     Staged {
-        totals, moved, later, ..
+        totals,
+        moved,
+        later,
+        left_out_writes,
+        ..
     }: &Staged,
 ) -> Result<(), CommandError> {
     print_line(&format!(
@@ -255,7 +363,24 @@ fn print_totals(
             "left out      {later} replicas of later writes stay on the backends, for a rebuild"
         ))?;
     }
+    if left_out_writes.is_some() {
+        warn(
+            "the backends hold the writes of two histories, and a restore keeps one. The other's deletes and copies \
+             are not restored, and cannot be listed"
+                .to_owned(),
+        );
+    }
     Ok(())
+}
+
+/// A file whose footer cannot be read may be an acknowledged write too.
+fn describe_left_out(staged: &Staged) -> Option<String> {
+    let writes = staged.left_out_writes.filter(|_| staged.later > 0)?;
+    Some(format!(
+        "{} replicas with {writes} listed writes would be left out, so nothing was changed; run `holdfast rebuild`, \
+         which keeps the PUTs of both histories, or pass --accept-loss",
+        staged.later
+    ))
 }
 
 fn describe_loss(

@@ -1,6 +1,8 @@
 //! Reads a state from the automatic backups on the backends, without a running node.
 
-use std::io::Write;
+use std::cell::RefCell;
+use std::cmp::Reverse;
+use std::io::{Read, Write};
 use std::sync::Arc;
 
 use node_config::{Config, NodeConfig};
@@ -16,6 +18,8 @@ use raft_types::{BackendName, IncarnationCounter, MillisUtc};
 use tempfile::{NamedTempFile, TempDir};
 
 use super::archive::{self, CopyFault};
+use super::histories::Histories;
+use super::lineage::Lineage;
 use super::seal::SealedPieces;
 use super::stored::{Reached, Reader, Stored};
 use crate::attachment::access::BackendAccess;
@@ -28,19 +32,68 @@ pub struct Fetched {
     pub may_be_stale: bool,
     /// Set if the backends have changes that this state lacks. No such state is backed up automatically.
     pub conflict: Option<Conflict>,
+    /// Whether the automatic backups of its incarnation hold more than one history.
+    pub has_forked_backups: bool,
+    /// The last states of the other histories, as far as they can be restored, newest first.
+    pub other_histories: Vec<Fetched>,
 }
 
 impl Fetched {
-    pub fn from_store(store: &Store) -> Result<Self, Error> {
-        let folder = temporary_folder()?;
-        let state = store.export(folder.path())?;
-        let conflict = Conflict::read(&state.view())?;
-        Ok(Self {
-            state,
+    fn new(state: RollForward, folder: TempDir, conflict: Option<Conflict>) -> Self {
+        Self {
             conflict,
+            state,
             folder,
             may_be_stale: false,
-        })
+            has_forked_backups: false,
+            other_histories: Vec::new(),
+        }
+    }
+
+    pub fn from_store(store: &Store) -> Result<Self, Error> {
+        let folder = temporary_folder()?;
+        Self::with_own_conflict(store.export(folder.path())?, folder)
+    }
+
+    /// Reads the unsealed contents of a backup file.
+    pub fn from_copy(copy: &mut dyn Read) -> Result<Self, Error> {
+        let folder = temporary_folder()?;
+        Self::with_own_conflict(RollForward::new(copy, folder.path())?, folder)
+    }
+
+    fn with_own_conflict(state: RollForward, folder: TempDir) -> Result<Self, Error> {
+        let conflict = Conflict::read(&state.view())?;
+        Ok(Self::new(state, folder, conflict))
+    }
+
+    pub fn lineage(&self) -> Result<Lineage, raft_machine::Fault> {
+        let mut lineage = Lineage::new(
+            &self.state.view(),
+            self.state.identity().1,
+            self.state.next() - 1,
+            self.state.fingerprints(),
+            self.conflict.as_ref(),
+        )?;
+        lineage.has_forked_backups = self.has_forked_backups;
+        Ok(lineage)
+    }
+
+    /// This state, and then its `other_histories`.
+    pub fn into_histories(mut self) -> Vec<Self> {
+        let mut all = std::mem::take(&mut self.other_histories);
+        all.insert(0, self);
+        all
+    }
+
+    /// Removes the first of `backups` that is a later state of this one's history.
+    pub fn take_successor(&self, backups: &mut Vec<Self>) -> Result<Option<Self>, raft_machine::Fault> {
+        let lineage = self.lineage()?;
+        for (index, backup) in backups.iter().enumerate() {
+            if !self.is_split() && lineage.is_continued_by(&backup.lineage()?) {
+                return Ok(Some(backups.remove(index)));
+            }
+        }
+        Ok(None)
     }
 
     /// See [`Conflict::halted_at`].
@@ -90,7 +143,7 @@ fn cluster_secret(local: &NodeConfig) -> Result<ClusterSecret, String> {
 
 /// The newest state up to `until`, `only` of one incarnation if given;
 /// `None` if the backends hold no backup. Reports to `warn` what it could not use, and
-/// blocks on the disk.
+/// blocks on the disk. Of several histories, it returns the one whose last change is the most recent.
 pub async fn fetch(
     config: &Config,
     until: MillisUtc,
@@ -106,7 +159,76 @@ pub async fn fetch(
         report_unread(&stored.unread, warn);
         return Ok(None);
     }
-    let reader = Reader::new(&stored, cluster_secret(&config.node)?, warn).await;
+    let quiet = Reader::new(&stored, cluster_secret(&config.node)?, &drop).await;
+    let newest = archive::snapshots(&stored.files).rfind(|snapshot| snapshot.end <= until.0);
+    let incarnation = newest.map_or(0, |snapshot| snapshot.incarnation);
+    let mut histories = quiet.histories(incarnation).await;
+    if histories.is_empty() {
+        let fetched = replay_newest(config, &stored, until, only, warn).await?;
+        histories = stored.histories_by_time(newest, until, &fetched.lineage()?);
+        if histories.is_empty() {
+            return Ok(Some(fetched));
+        }
+    }
+    Ok(Some(
+        replay_each(config, &stored, incarnation, &histories, until, only, warn).await?,
+    ))
+}
+
+/// Replays each history of an incarnation from its own backends, and returns the one that has changed last.
+async fn replay_each(
+    config: &Config,
+    stored: &Stored,
+    incarnation: u32,
+    histories: &Histories,
+    until: MillisUtc,
+    only: Option<IncarnationCounter>,
+    warn: &dyn Fn(String),
+) -> Result<Fetched, Error> {
+    let mut ends = Vec::new();
+    let mut failure = None;
+    for backends in histories {
+        let warnings = RefCell::new(Vec::new());
+        let collect = |warning| warnings.borrow_mut().push(warning);
+        let files = stored.restricted_to(incarnation, backends);
+        match replay_newest(config, &files, until, only, &collect).await {
+            Ok(end) => ends.push((end.state.time()?, end.lineage()?, end, warnings.take())),
+            Err(error) => {
+                let names = Vec::from_iter(backends.iter().map(|name| name.as_str())).join(", ");
+                warn(format!(
+                    "cannot use the history on backends {names}: {}",
+                    chain(&*error)
+                ));
+                failure = Some(error);
+            }
+        }
+    }
+    ends.sort_by_key(|(time, _, end, _)| (Reverse(end.position().0), Reverse(*time)));
+    let mut ends = ends.into_iter();
+    let Some((_, lineage, mut newest, warnings)) = ends.next() else {
+        return Err(failure.unwrap_or_else(|| "no snapshot can be used".into()));
+    };
+    warnings.into_iter().for_each(warn);
+    newest.has_forked_backups = newest.position().0.0 == incarnation;
+    // A replay up to a time can end before the fork.
+    for (_, other_lineage, mut other, _) in ends {
+        if other.position().0 == newest.position().0 && !lineage.contains(&other_lineage) {
+            other.has_forked_backups = true;
+            newest.other_histories.push(other);
+        }
+    }
+    Ok(newest)
+}
+
+/// Replays the log onto the newest usable snapshot.
+async fn replay_newest(
+    config: &Config,
+    stored: &Stored,
+    until: MillisUtc,
+    only: Option<IncarnationCounter>,
+    warn: &dyn Fn(String),
+) -> Result<Fetched, Error> {
+    let reader = Reader::new(stored, cluster_secret(&config.node)?, warn).await;
     let snapshots = || archive::snapshots(&stored.files);
     let mut failure = match snapshots().map(|snapshot| snapshot.end).min() {
         Some(time) => format!(
@@ -134,15 +256,12 @@ pub async fn fetch(
         let reached = reader
             .replay(&state, |segment| Ok(state.apply(segment, until)?))
             .await;
+        let mut fetched = Fetched::new(state, folder, None);
+        fetched.has_forked_backups = reader.has_met_fork.get();
         if reached == Reached::Time {
-            return Ok(Some(Fetched {
-                state,
-                folder,
-                may_be_stale: false,
-                conflict: None,
-            }));
+            return Ok(fetched);
         }
-        let unread = unread_backends(config, &stored, &state)?;
+        let unread = unread_backends(config, stored, &fetched.state)?;
         report_unread(&unread, warn);
         let newest = stored.newest_incarnation;
         let successor = snapshots().find(|other| other.incarnation > snapshot.incarnation);
@@ -154,13 +273,8 @@ pub async fn fetch(
                 "the cluster went on as incarnation {newest}, of which no backup can be read"
             ));
         }
-        let may_be_stale = reached == Reached::Gap || has_later_incarnation || !unread.is_empty();
-        return Ok(Some(Fetched {
-            state,
-            folder,
-            may_be_stale,
-            conflict: None,
-        }));
+        fetched.may_be_stale = reached == Reached::Gap || has_later_incarnation || !unread.is_empty();
+        return Ok(fetched);
     }
     report_unread(&stored.unread, warn);
     Err(failure.into())

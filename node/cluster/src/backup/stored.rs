@@ -1,6 +1,7 @@
 //! Lists, verifies and replays the automatic backups on the backends, without a running node.
 
-use std::collections::BTreeMap;
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufReader, Read, Seek, Write};
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ pub(super) struct Stored {
     /// The backends that cannot be listed, with the reason.
     pub(super) unread: Vec<(BackendName, String)>,
     pub(super) newest_incarnation: u32,
-    heads: Vec<Head>,
+    heads: Vec<(BackendName, Head)>,
 }
 
 /// Where a replay has stopped.
@@ -60,7 +61,10 @@ impl Stored {
                 };
                 stored.newest_incarnation = stored.newest_incarnation.max(identity.incarnation.counter.0);
                 let folder = archive::folder(&settings.prefix(), identity.cluster)?;
-                stored.heads.extend(Head::read(&*backend, &folder).await);
+                let head = Head::read(&*backend, &folder).await;
+                stored
+                    .heads
+                    .extend(head.map(|head| (settings.name.clone(), head)));
                 opened.push((&settings.name, backend, folder));
                 Ok::<_, Error>(())
             };
@@ -87,6 +91,23 @@ impl Stored {
         stored.files.remove(&Name::HEAD);
         stored
     }
+
+    /// Without the files of `incarnation` that are on other backends than these.
+    pub(super) fn restricted_to(&self, incarnation: u32, backends: &BTreeSet<BackendName>) -> Self {
+        let mut files = self.files.clone();
+        files.retain(|name, copies| {
+            copies.retain(|copy| name.incarnation != incarnation || backends.contains(copy.backend.name()));
+            !copies.is_empty()
+        });
+        let mut heads = self.heads.clone();
+        heads.retain(|(backend, head)| head.incarnation != incarnation || backends.contains(backend));
+        Self {
+            files,
+            heads,
+            unread: self.unread.clone(),
+            newest_incarnation: self.newest_incarnation,
+        }
+    }
 }
 
 /// Reads stored files, and reports what it cannot use.
@@ -96,6 +117,8 @@ pub(super) struct Reader<'a> {
     pub(super) warn: &'a dyn Fn(String),
     /// The incarnation and index of the first snapshot since the last shut-out.
     switch: Option<(u32, u64)>,
+    /// Whether a replay has passed over a segment of another history.
+    pub(super) has_met_fork: Cell<bool>,
 }
 
 impl<'a> Reader<'a> {
@@ -107,6 +130,7 @@ impl<'a> Reader<'a> {
             secret,
             warn,
             switch: None,
+            has_met_fork: Cell::new(false),
         };
         for snapshot in archive::snapshots(&stored.files).filter(|_| has_switched) {
             if let Some(first) = snapshot.pieces().next()
@@ -163,7 +187,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Passes the segments that follow `state` to `apply`, until that returns `false`. Segments can overlap after a
-    /// change of leader, and interim ones overlap the log.
+    /// change of leader, and interim ones overlap the log. Those of another history are passed over.
     pub(super) async fn replay(
         &self,
         state: &RollForward,
@@ -185,7 +209,18 @@ impl<'a> Reader<'a> {
                 ));
                 return Reached::Gap;
             }
-            match self.segment(name).await.and_then(|segment| apply(&segment)) {
+            let apply_own = |segment| {
+                if state.conflicts_with(&segment)? {
+                    self.has_met_fork.set(true);
+                    return Err("it belongs to another history".into());
+                }
+                apply(&segment)
+            };
+            match self
+                .segment(name, &self.stored.files[name])
+                .await
+                .and_then(apply_own)
+            {
                 Ok(true) => {}
                 Ok(false) => return Reached::Time,
                 Err(error) => (self.warn)(format!("cannot use {name}: {}", chain(&*error))),
@@ -193,15 +228,18 @@ impl<'a> Reader<'a> {
         }
         let has_later_file = names().any(|name| name.kind != Kind::Part && name.last_index() >= state.next());
         let mut heads = self.stored.heads.iter();
-        if has_later_file || heads.any(|head| head.incarnation == incarnation && head.next > state.next()) {
+        if has_later_file
+            || heads.any(|(_, head)| head.incarnation == incarnation && head.next > state.next())
+        {
             (self.warn)(format!("the log cannot be read from entry {} on", state.next()));
             return Reached::Gap;
         }
         Reached::End
     }
 
-    async fn segment(&self, name: &Name) -> Result<LogSegment, Error> {
-        let (sealed, _) = self.read(name, None).await?;
+    /// Reads a log segment from the first intact one of `copies`.
+    pub(super) async fn segment(&self, name: &Name, copies: &[FileCopy]) -> Result<LogSegment, Error> {
+        let (sealed, _) = archive::read_any(copies, name, None, &self.secret).await?;
         let mut plain = Vec::new();
         self.unseal(name, &sealed[..])?.read_to_end(&mut plain)?;
         Ok(LogSegment::decode(Bytes::from(plain))?)

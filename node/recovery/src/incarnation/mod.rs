@@ -182,6 +182,12 @@ impl Recovery {
         Ok(self.store.completed_life()?)
     }
 
+    /// What this node's log shows of its history.
+    #[doc(hidden)]
+    pub fn log_fingerprints(&self) -> raft::LogFingerprints {
+        self.store.log_fingerprints()
+    }
+
     /// Prepares the new incarnation, after [`completed`](Self::completed) has found none.
     #[doc(hidden)]
     pub fn stage(self) -> Result<raft::Rebuilding, NewLifeError> {

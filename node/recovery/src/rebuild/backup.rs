@@ -12,10 +12,11 @@ use raft_types::commands::{AddReplica, Adopt, MarkSuspect, NewBlob, NewReplica, 
 use raft_types::current::Rejection;
 use raft_types::keys::Table;
 use raft_types::records::{BlobRecord, Content, Frame, ObjectRecord, Replica, ReplicaState, Suite};
-use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, IncarnationCounter};
+use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, IncarnationCounter, MillisUtc};
 
 use super::catalog::{Catalog, Listed};
 use super::draft::Draft;
+use super::forks::{Forks, Rank, SAME_HISTORY_MILLIS};
 use super::write::Slot;
 use super::{RebuildError, Remains, shards};
 
@@ -26,6 +27,9 @@ pub(crate) struct Backup {
     pub(crate) incarnation: IncarnationCounter,
     /// Set if the state was started after a rollback.
     conflict: Option<Conflict>,
+    pub(crate) forks: Forks,
+    /// Whether both histories are known to have served. A state that has halted at its start may only be old.
+    pub(crate) have_both_served: bool,
 }
 
 /// The status of an attempt in the backup.
@@ -50,12 +54,51 @@ pub(super) struct Rival {
 
 impl Backup {
     pub(crate) fn new(view: View) -> Result<Self, Fault> {
+        Self::with_forks(view, Forks::default())
+    }
+
+    /// `forks` is what other states and the backends show.
+    pub(crate) fn with_forks(view: View, mut forks: Forks) -> Result<Self, Fault> {
         let incarnation = queries::identity(&view)?.map(|identity| identity.incarnation.counter);
+        let incarnation = incarnation.unwrap_or_default();
+        let conflict = Conflict::read(&view)?;
+        let have_both_served =
+            forks.has_any_from(incarnation) || conflict.as_ref().is_some_and(Conflict::is_split);
+        if conflict.is_some() {
+            forks.add(incarnation);
+        }
         Ok(Self {
-            conflict: Conflict::read(&view)?,
             view,
-            incarnation: incarnation.unwrap_or_default(),
+            incarnation,
+            conflict,
+            forks,
+            have_both_served,
         })
+    }
+
+    /// Whether the backends have writes of its incarnation that its own log does not account for.
+    pub(crate) fn has_forked(&self) -> bool {
+        self.forks.contains(self.incarnation.0)
+    }
+
+    /// The writes from this rank on have seen later bucket settings than the backup has.
+    pub(super) fn end(&self, last_change: Option<MillisUtc>) -> Result<Rank, Fault> {
+        if !self.has_forked() {
+            return Ok(self.position());
+        }
+        // The clock of a halted state is that of its last start.
+        let time = last_change.unwrap_or(queries::clock(&self.view)?);
+        Ok((self.incarnation.0.into(), time.0))
+    }
+
+    /// Whether a write of the other history began before the backup's bucket was created. It then went to another
+    /// bucket, which had the same id or name but may have had another owner.
+    pub(super) fn is_before_bucket(&self, bucket: BucketId, order: &Order) -> Result<bool, Fault> {
+        if !self.has_forked() || order.incarnation != u64::from(self.incarnation.0) {
+            return Ok(false);
+        }
+        let record = history::live_or_deleted_bucket(&self.view, bucket)?;
+        Ok(record.is_some_and(|record| order.unix_ms.saturating_add(SAME_HISTORY_MILLIS) < record.created.0))
     }
 
     pub(crate) fn is_older_than(&self, keyring: &KeyringContents) -> Result<bool, Fault> {
@@ -92,20 +135,18 @@ impl Backup {
                 None => {}
             }
         }
-        if (address.incarnation, address.epoch) > (self.incarnation, queries::counters(&self.view)?.epoch) {
+        // The other history has used the same epochs. That this one has fenced or swept them proves nothing.
+        let is_forked = address.incarnation == self.incarnation && self.has_forked();
+        let last_epoch = (self.incarnation, queries::counters(&self.view)?.epoch);
+        if is_forked || (address.incarnation, address.epoch) > last_epoch {
             return Ok(AttemptInBackup::Unknown);
         }
         let epoch = queries::epoch(&self.view, address.epoch)?;
         let Some(epoch) = epoch.filter(|epoch| epoch.incarnation == address.incarnation) else {
             return Ok(AttemptInBackup::Orphan);
         };
-        // The start after a rollback has fenced epochs in which the lost history went on writing. A conflict stops the
-        // sweep, so they are among those without one.
-        let may_have_been_open =
-            self.conflict.is_some() && epoch.sweeps.iter().all(|sweep| sweep.backend != address.backend);
         Ok(match queries::epoch_state(&self.view, &epoch)? {
             EpochState::Open | EpochState::Closing => AttemptInBackup::Unknown,
-            EpochState::Sealed(_) if may_have_been_open => AttemptInBackup::Unknown,
             EpochState::Sealed(_) | EpochState::Quarantined => AttemptInBackup::Orphan,
         })
     }
@@ -114,8 +155,8 @@ impl Backup {
     /// readable in `now`. The write may be a slow one that committed later, or a late replica of one overwritten long
     /// before, so it must not win unless an operator says so.
     pub(super) fn rival(&self, slot: &Slot, order: &Order, now: &View) -> Result<Option<Rival>, Fault> {
-        let began = (order.incarnation, order.read_index);
-        if began >= self.position() {
+        let is_forked = order.incarnation == u64::from(self.incarnation.0) && self.has_forked();
+        if !is_forked && (order.incarnation, order.read_index) >= self.position() {
             return Ok(None);
         }
         // A backend that is left out may come back, and what is replaced would be deleted there.
@@ -131,11 +172,13 @@ impl Backup {
                 write: blobs().next(),
             }));
         }
-        let (version, write) = match queries::lookup(&self.view, slot.bucket, &slot.key, None)? {
-            Lookup::Object(object) if is_readable(now, &object, anywhere)? => {
-                (object.version, blobs_of(&self.view, &object)?.first().copied())
-            }
-            Lookup::DeleteMarker(marker) => (marker.version, None),
+        let (version, modified, write) = match queries::lookup(&self.view, slot.bucket, &slot.key, None)? {
+            Lookup::Object(object) if is_readable(now, &object, anywhere)? => (
+                object.version,
+                object.modified,
+                blobs_of(&self.view, &object)?.first().copied(),
+            ),
+            Lookup::DeleteMarker(marker) => (marker.version, marker.modified, None),
             Lookup::Object(_) => return Ok(None),
             // `--until` may have brought a version back from the history.
             Lookup::Nothing => match queries::current(now, slot.bucket, &slot.key)? {
@@ -143,12 +186,16 @@ impl Backup {
                     if history::removed_version(&self.view, slot.bucket, &slot.key, object.version)?
                         .is_some() =>
                 {
-                    (object.version, blobs_of(now, &object)?.first().copied())
+                    (
+                        object.version,
+                        object.modified,
+                        blobs_of(now, &object)?.first().copied(),
+                    )
                 }
                 _ => return Ok(None),
             },
         };
-        let wins = began < (u64::from(version.incarnation.0), version.index);
+        let wins = self.forks.began_before(order, version, modified);
         Ok(wins.then_some(Rival { write }))
     }
 }

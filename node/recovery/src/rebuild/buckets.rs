@@ -42,7 +42,7 @@ pub(super) fn adopt_keyring(
                 with_same_key.contains(&entry.bucket) || (is_same_incarnation && has_history);
             adopt_bucket(draft, entry, may_be_renamed, choices)?;
         }
-        named_keys::adopt(draft, keyring)?;
+        named_keys::adopt(draft, keyring, named_keys::of_keyring(keyring)?)?;
         adopt_keys(draft, keyring)?;
     }
     Ok(())
@@ -129,7 +129,7 @@ pub(super) fn restore_deleted(draft: &mut Draft, bucket: BucketId, name: &str) -
 }
 
 /// Another name for a known id means another history, unless the bucket may have been restored under that name.
-fn adopt_bucket(
+pub(super) fn adopt_bucket(
     draft: &mut Draft,
     entry: &BucketEntry,
     may_be_renamed: bool,
@@ -220,7 +220,7 @@ fn enter(draft: &mut Draft, step: AdoptBucket, detail: String) -> Result<(), Reb
     note_bucket(draft, &name, detail)
 }
 
-fn adopt_keys(draft: &mut Draft, keyring: &KeyringContents) -> Result<(), RebuildError> {
+pub(super) fn adopt_keys(draft: &mut Draft, keyring: &KeyringContents) -> Result<(), RebuildError> {
     let view = draft.view();
     for entry in &keyring.keys {
         let id = BucketId(entry.bucket.0);

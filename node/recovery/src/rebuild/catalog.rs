@@ -21,8 +21,8 @@ use raft_types::commands::{NewBlob, NewShard};
 use raft_types::keys::{GarbageKey, TableKey, TransferKey};
 use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, PhysicalKey, Record, limits};
 
-use super::RebuildError;
 use super::inspect::Inspected;
+use super::{Forks, RebuildError};
 
 const VERIFIED: u8 = 1;
 const LISTED: u8 = 2;
@@ -275,9 +275,10 @@ impl Catalog {
         &self,
         bucket: BucketId,
         facts: &FooterFacts,
+        forks: &Forks,
         stored: &[u8],
     ) -> Result<(), RebuildError> {
-        Ok(self.0.put(FOOTERS, &footer_key(bucket, facts), stored)?)
+        Ok(self.0.put(FOOTERS, &footer_key(bucket, facts, forks), stored)?)
     }
 
     /// All distinct footers, grouped by key or part, then ordered by write (oldest first) and by blob.
@@ -294,7 +295,8 @@ fn replica_key(blob: BlobId, address: &AttemptAddress) -> Vec<u8> {
     [&blob.0[..], &Record::encode(address)[..]].concat()
 }
 
-pub(crate) fn footer_key(bucket: BucketId, facts: &FooterFacts) -> Vec<u8> {
+pub(crate) fn footer_key(bucket: BucketId, facts: &FooterFacts, forks: &Forks) -> Vec<u8> {
+    let (incarnation, rank) = forks.rank_of_write(&facts.order);
     let (upload, part) = match &facts.upload {
         Some(part) => (part.upload_id.as_slice(), part.part_number),
         None => (&[][..], 0),
@@ -307,8 +309,8 @@ pub(crate) fn footer_key(bucket: BucketId, facts: &FooterFacts) -> Vec<u8> {
         &upload.len().to_be_bytes(),
         upload,
         &part.to_be_bytes(),
-        &facts.order.incarnation.to_be_bytes(),
-        &facts.order.read_index.to_be_bytes(),
+        &incarnation.to_be_bytes(),
+        &rank.to_be_bytes(),
         &facts.order.unix_ms.to_be_bytes(),
         facts.place.body.as_bytes(),
         &facts.place.index.to_be_bytes(),

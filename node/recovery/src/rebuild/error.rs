@@ -72,6 +72,11 @@ pub enum RebuildError {
     )]
     LeftHistory(String),
     #[error(
+        "--until: the backup of that time may be of another history, from before a rollback or from a copy of the \
+         cluster; rebuild without --until, or choose a time before the histories parted"
+    )]
+    UntilAcrossHistories,
+    #[error(
         "backend {0} is in the backup and reachable, but not in the configuration: add it under that name"
     )]
     Unconfigured(BackendName),

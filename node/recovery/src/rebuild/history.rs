@@ -214,6 +214,7 @@ fn finding(bucket: &BucketName, row: &RemovedObject, detail: String) -> FindingR
 }
 
 /// A purge leaves no record. It shows as a version that `newer` lacks although its history reaches back far enough.
+/// Both states must be of one history, or every write that `newer` has never seen would look purged.
 pub(crate) fn report_purges(
     newer: &View,
     restored: &View,

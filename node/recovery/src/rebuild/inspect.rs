@@ -15,11 +15,15 @@ use prost::Message;
 use raft_types::KeyVersion;
 use raft_types::named_key::base_of;
 
-use super::RebuildError;
+use super::catalog::Listed;
 use super::source::retried;
+use super::{RebuildError, Source};
 
 /// A replica up to this size is read into memory with one request. A larger one takes two, tail first.
 const ONE_REQUEST: u64 = 1 << 20;
+
+/// The end of a file that holds any footer and shard trailer.
+const TAIL: u64 = MAX_FOOTER_LEN as u64 + SHARD_TRAILER_LEN as u64;
 
 /// Result of inspecting a replica. Persisted across runs, so it holds no plaintext that the backend does not.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -100,6 +104,50 @@ pub(super) fn open_footer(tail: &[u8], keyring: &Keyring) -> Result<(Footer, Ope
     Ok((Footer::open(tail, trailer.stored_len(), &opener)?, opener))
 }
 
+/// Opens the footer at the end of `tail` with the first keyring that has its key.
+pub(crate) fn open_with_any(tail: &[u8], keyrings: &[Keyring]) -> Option<Footer> {
+    let opened = keyrings
+        .iter()
+        .find_map(|keyring| open_footer(tail, keyring).ok());
+    opened.map(|(footer, _)| footer)
+}
+
+/// Reads only the footer of a file, and also returns it as it is stored. `None` if it cannot be opened.
+pub(crate) async fn read_footer(
+    source: &Source,
+    listed: &Listed,
+    keyrings: &[Keyring],
+) -> Result<Option<(Footer, Bytes)>, RebuildError> {
+    let length = listed.size.min(TAIL);
+    let Some(range) = ByteRange::new(listed.size - length, length) else {
+        return Ok(None);
+    };
+    let key = BackendKey::attempt(&source.prefix, &listed.key)?;
+    let read_tail = || async {
+        let read = async {
+            source
+                .backend
+                .get(&key, GetOptions::range(range))
+                .await?
+                .body
+                .collect()
+                .await
+        };
+        match read.await {
+            Err(error) if error.class() == Class::Suspect => Ok(Bytes::new()),
+            result => result,
+        }
+    };
+    let mut tail = retried(read_tail).await?;
+    if ShardTrailer::parse(&tail).is_ok() {
+        tail.truncate(tail.len() - SHARD_TRAILER_LEN);
+    }
+    Ok(open_with_any(&tail, keyrings).map(|footer| {
+        let start = tail.len().saturating_sub(footer.trailer().footer_len() as usize);
+        (footer, tail.slice(start..))
+    }))
+}
+
 async fn read(
     backend: &dyn Backend,
     key: &BackendKey,
@@ -107,11 +155,7 @@ async fn read(
     keyring: &Keyring,
     learned: &mut Inspected,
 ) -> Result<(), Flaw> {
-    let length = if size <= ONE_REQUEST {
-        size
-    } else {
-        u64::from(MAX_FOOTER_LEN) + SHARD_TRAILER_LEN as u64
-    };
+    let length = if size <= ONE_REQUEST { size } else { TAIL };
     let range = ByteRange::new(size - length, length).ok_or(FooterError::NotABlob)?;
     let download = backend.get(key, GetOptions::range(range)).await?;
     learned.version = download.head.version.map(|version| version.as_str().to_owned());

@@ -15,8 +15,10 @@ pub(crate) mod catalog;
 pub(crate) mod classes;
 pub mod draft;
 mod error;
+pub(crate) mod forked_keys;
+mod forks;
 pub(crate) mod history;
-mod inspect;
+pub(crate) mod inspect;
 pub(crate) mod keyrings;
 pub mod later_writes;
 pub(crate) mod named_keys;
@@ -44,6 +46,7 @@ pub use buckets::keys_of;
 use catalog::Catalog;
 use draft::Draft;
 pub use error::RebuildError;
+pub use forks::Forks;
 use node_config::{Config, EncryptionMode};
 use node_crypto::keys::{KeyringContents, MasterKey, ProviderError};
 use node_storage::replicas::StoragePolicy;
@@ -53,7 +56,7 @@ use raft_machine::{feed, queries};
 use raft_types::commands::BeginRebuild;
 use raft_types::named_key::KeyName;
 use raft_types::records::{RebuildRecord, SettingsRecord, TransferRecord};
-use raft_types::{BackendName, BlobId, BucketName, PrincipalName};
+use raft_types::{BackendName, BlobId, BucketName, MillisUtc, PrincipalName};
 pub use remains::Remains;
 use scan::Scan;
 pub use source::Source;
@@ -125,6 +128,8 @@ pub struct Summary {
     pub surplus: u64,
     /// Names the storage classes that those settings lack.
     pub class_warning: Option<String>,
+    /// Whether the backends hold writes from before a rollback or from a copy, which the rebuild has merged.
+    pub has_other_history: bool,
 }
 
 /// The inputs of one rebuild.
@@ -145,6 +150,10 @@ pub struct Rebuild<'a> {
     pub choices: &'a Choices,
     /// An earlier state, whose objects are brought back if they were deleted since.
     pub earlier: Option<View>,
+    /// What the caller knows of other histories. The backup's conflict and the backends' markers are added.
+    pub forks: Forks,
+    /// When the backup's last change was made, if that is known.
+    pub last_change: Option<MillisUtc>,
     /// Where peers reach this node.
     pub address: String,
     pub progress: &'a dyn Fn(Progress),
@@ -181,7 +190,10 @@ impl Rebuild<'_> {
         let (rebuilding, before) = store.rebuild(copy, begin, &beginning)?;
         let catalog = Catalog::open(rebuilding.scratch()?)?;
         let mut draft = Draft::new(rebuilding);
-        let summary = self.fill(&mut draft, catalog, Backup::new(before)?).await?;
+        let mut forks = self.forks.clone();
+        forks.add_marked(&self.remains.sources).await;
+        let backup = Backup::with_forks(before, forks)?;
+        let summary = self.fill(&mut draft, catalog, backup).await?;
         raft::failpoint::reach(&["rebuild_filled"]).await;
         Ok(Rebuilt {
             incarnation: draft.commit()?,
@@ -211,9 +223,7 @@ impl Rebuild<'_> {
             None => (self.factor, self.policy.clone()),
         };
         let class_warning = classes::add_later_classes(&mut policy, &self.policy);
-        if let Some(keyring) = &self.remains.keyring {
-            buckets::adopt_keyring(draft, keyring, &backup, self.choices)?;
-        }
+        let forked_keyrings = self.adopt_keyrings(draft, &backup).await?;
         if !self.remains.is_keyring_complete {
             buckets::note_incomplete_keyring(draft)?;
         }
@@ -225,6 +235,7 @@ impl Rebuild<'_> {
         let scan = Scan {
             rebuild: self,
             keyring: &keyring,
+            forked_keyrings: &forked_keys::unlock_each(&forked_keyrings, self.master),
             catalog: &catalog,
             backup: &backup,
             policy: &policy,
@@ -264,7 +275,35 @@ impl Rebuild<'_> {
             factor,
             surplus,
             class_warning,
+            has_other_history: backup.has_forked() || backup.have_both_served,
         })
+    }
+
+    /// Adds the buckets and keys that the backup lacks. Returns the keyrings of an incarnation that has forked.
+    async fn adopt_keyrings(
+        &self,
+        draft: &mut Draft,
+        backup: &Backup,
+    ) -> Result<Vec<KeyringContents>, RebuildError> {
+        let Some(newest) = &self.remains.keyring else {
+            return Ok(Vec::new());
+        };
+        let incarnation = u32::try_from(newest.incarnation).unwrap_or(u32::MAX);
+        let read_each =
+            |incarnation| forked_keys::read_each(&self.remains.sources, incarnation, self.master, self.warn);
+        if !backup.forks.contains(incarnation) || incarnation < backup.incarnation.0 {
+            buckets::adopt_keyring(draft, newest, backup, self.choices)?;
+            // An earlier rebuild has left the newest keyring. The fork's own keyrings still name the skipped writes.
+            if backup.has_forked() {
+                return read_each(backup.incarnation.0).await;
+            }
+            return Ok(Vec::new());
+        }
+        let keyrings = read_each(incarnation).await?;
+        for keyring in &keyrings {
+            forked_keys::adopt_additions(draft, keyring, backup, self.choices)?;
+        }
+        Ok(keyrings)
     }
 
     /// Lists the originals on the backends that are read.

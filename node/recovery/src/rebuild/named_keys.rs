@@ -114,9 +114,12 @@ pub(crate) fn lost_rotations(
     Ok(messages)
 }
 
-/// Adds the keys and versions that only the keyring has. Its buckets must be adopted first.
-pub(super) fn adopt(draft: &mut Draft, keyring: &KeyringContents) -> Result<(), RebuildError> {
-    let later = of_keyring(keyring)?;
+/// Adds the keys and versions that only `later`, the named keys of `keyring`, has. Its buckets must be adopted first.
+pub(super) fn adopt(
+    draft: &mut Draft,
+    keyring: &KeyringContents,
+    later: Vec<(KeyName, NamedKeyRecord)>,
+) -> Result<(), RebuildError> {
     for message in carry(draft, later.clone())? {
         note(draft, FindingKind::Restored, message)?;
     }

@@ -13,13 +13,24 @@ use raft_types::records::SettingsRecord;
 use crate::destination::Members;
 use crate::incarnation;
 use crate::incarnation::Restore;
-use crate::rebuild::{Choices, Progress, Rebuild, RebuildError, Rebuilt, Remains, Source};
+use crate::rebuild::{Choices, Forks, Progress, Rebuild, RebuildError, Rebuilt, Remains, Source};
 
 /// The caller's part in a rebuild.
 pub struct Hooks<'a> {
     pub progress: &'a dyn Fn(Progress),
     pub warn: &'a dyn Fn(String),
     pub amend: super::Amend<'a>,
+}
+
+/// The states that a rebuild starts from.
+pub struct StartingStates<'a> {
+    pub backup: Option<&'a Restore>,
+    /// The state whose objects are brought back if they were deleted since.
+    pub earlier: Option<View>,
+    /// The other histories that these or any other states show.
+    pub forks: Forks,
+    /// When the backup's last change was made, if that is known.
+    pub last_change: Option<raft_types::MillisUtc>,
 }
 
 /// Starts a new incarnation of the cluster that the configured backends belong to, in the empty data directory of
@@ -30,8 +41,12 @@ pub struct Hooks<'a> {
 pub async fn rebuild(
     config: &Config,
     store: Store,
-    backup: Option<&Restore>,
-    earlier: Option<View>,
+    StartingStates {
+        backup,
+        earlier,
+        forks,
+        last_change,
+    }: StartingStates<'_>,
     members: Members<'_>,
     choices: &Choices,
     hooks: Hooks<'_>,
@@ -65,6 +80,8 @@ pub async fn rebuild(
             .map(|settings| settings.name.clone())
             .collect(),
         earlier,
+        forks,
+        last_change,
         choices,
         address: incarnation::beginning(local, None).address,
         progress: hooks.progress,

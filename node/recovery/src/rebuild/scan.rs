@@ -20,7 +20,7 @@ use raft_types::{BucketId, BucketName};
 use super::backup::{AttemptInBackup, Backup, listed_replica};
 use super::catalog::{Catalog, Listed};
 use super::draft::Draft;
-use super::inspect::{Flaw, Inspected, inspect, open_footer};
+use super::inspect::{Flaw, Inspected, inspect, open_footer, read_footer};
 use super::shards::shard_of;
 use super::write::{describe, frame_of};
 use super::{Progress, Rebuild, RebuildError, Source, Unencrypted, buckets, trial};
@@ -34,6 +34,8 @@ const DECODES_AT_ONCE: usize = 8;
 pub(super) struct Scan<'a> {
     pub(super) rebuild: &'a Rebuild<'a>,
     pub(super) keyring: &'a Keyring,
+    /// The keyrings of both histories after a fork. They name the writes whose keys clash with those in `keyring`.
+    pub(super) forked_keyrings: &'a [Keyring],
     pub(super) catalog: &'a Catalog,
     pub(super) backup: &'a Backup,
     /// The settings that the rebuilt cluster starts with.
@@ -90,7 +92,12 @@ impl Scan<'_> {
                 let mut reads = stream::iter(reads).buffer_unordered(READS_AT_ONCE);
                 while let Some((seen, read)) = reads.next().await {
                     let (inspected, flaw) = read?;
-                    self.enter(draft, seen, &inspected, flaw.as_ref())?;
+                    if let Some(footer) = self.clashing_footer(seen, &inspected).await? {
+                        let why = "both histories have created a bucket or a key with its id, and it belongs to the other one";
+                        draft.note(FindingKind::Skipped, seen.finding(Some(&footer), why))?;
+                    } else {
+                        self.enter(draft, seen, &inspected, flaw.as_ref())?;
+                    }
                     count(&seen.listed);
                 }
             }
@@ -170,6 +177,22 @@ impl Scan<'_> {
         Ok((inspected, flaw))
     }
 
+    /// The footer of a replica that only the other history's keyring opens.
+    async fn clashing_footer(
+        &self,
+        seen: &Sighting<'_>,
+        inspected: &Inspected,
+    ) -> Result<Option<Footer>, RebuildError> {
+        if self.forked_keyrings.is_empty()
+            || !inspected.footer.is_empty()
+            || self.backup.has_blob(seen.listed.key.blob)?
+        {
+            return Ok(None);
+        }
+        let found = read_footer(seen.source, &seen.listed, self.forked_keyrings).await?;
+        Ok(found.map(|(footer, _)| footer))
+    }
+
     fn enter(
         &self,
         draft: &mut Draft,
@@ -209,7 +232,7 @@ impl Scan<'_> {
                 return draft.note(FindingKind::Skipped, seen.finding(Some(&footer), why));
             };
             self.catalog
-                .add_footer(bucket, footer.facts(), &inspected.footer)?;
+                .add_footer(bucket, footer.facts(), &self.backup.forks, &inspected.footer)?;
         }
         if matches!(flaw, Some(Flaw::ShardChecksum)) {
             self.catalog.add_corrupt(&seen.listed, inspected)?;

@@ -2,7 +2,7 @@
 //!
 //! Writes are ordered by incarnation and by the read index at which their request began. A write commits at a higher
 //! index than it began at, and any write that begins after that commit reads at least that index, so it sorts later
-//! regardless of clocks. Only the order of overlapping writes is a guess.
+//! regardless of clocks. Only the order of overlapping writes is a guess. `forks` has the rule for two histories.
 //!
 //! A write that is not recovered gets no row. It stays in quarantine, so accepting the rebuild does not delete it.
 
@@ -10,15 +10,17 @@ use std::collections::BTreeMap;
 
 use node_crypto::footer::Footer;
 use raft_machine::apply::RecoveryStep;
-use raft_machine::queries;
+use raft_machine::queries::{self, Lookup};
 use raft_types::checksum::ChecksumScope;
 use raft_types::commands::{Adopt, AdoptBucket, CreateUpload, NewObject, UploadTarget};
 use raft_types::current::{Feature, Rejection};
-use raft_types::records::{BucketLock, FindingKind, StorageClass, Versioning};
+use raft_types::records::{BucketLock, FindingKind, FindingRecord, StorageClass, VersionName, Versioning};
 use raft_types::{BlobId, BucketId, limits};
 
+use super::backup::blobs_of;
 use super::classes::Classes;
 use super::draft::Draft;
+use super::forks::Rank;
 use super::inspect::open_footer;
 use super::scan::Scan;
 use super::shards::{self, FoundBlob};
@@ -38,16 +40,13 @@ struct Walk<'a> {
     /// The writes of the current slot, oldest first.
     pending: Vec<Write>,
     /// The newest Object Lock configuration in the footers of each bucket.
-    locks: BTreeMap<BucketId, (Position, BucketLock)>,
-    /// The versioning state to leave each bucket in, and the position in history that it dates from.
-    versioning: BTreeMap<BucketId, (Position, Versioning)>,
+    locks: BTreeMap<BucketId, (Rank, BucketLock)>,
+    /// The versioning state to leave each bucket in, and the rank of the write that it dates from.
+    versioning: BTreeMap<BucketId, (Rank, Versioning)>,
 }
 
 /// Writes of one key that are put in order together.
 const PENDING_WRITES: usize = 1_000;
-
-/// An incarnation and a log index.
-type Position = (u64, u64);
 
 /// Adopts or lists every write of the catalog.
 pub(super) fn adopt_all(scan: &Scan<'_>, draft: &mut Draft) -> Result<(), RebuildError> {
@@ -84,9 +83,9 @@ pub(super) fn adopt_all(scan: &Scan<'_>, draft: &mut Draft) -> Result<(), Rebuil
     for (bucket, (_, versioning)) in std::mem::take(&mut walk.versioning) {
         walk.set_versioning(bucket, versioning)?;
     }
-    for (bucket, (position, lock)) in walk.locks {
+    for (bucket, (rank, lock)) in walk.locks {
         let has_lock = queries::bucket(&draft.view(), bucket)?.is_some_and(|record| record.lock.is_some());
-        if !has_lock || position >= scan.backup.position() {
+        if !has_lock || rank >= scan.backup.end(scan.rebuild.last_change)? {
             draft.apply(
                 RecoveryStep::SetLock(bucket, lock),
                 "an Object Lock configuration",
@@ -107,10 +106,19 @@ impl Walk<'_> {
         if skip.contains(&write.id()) {
             return self.draft.note(FindingKind::Skipped, write.finding("by --skip"));
         }
+        let forks = &self.scan.backup.forks;
+        let order = &write.last.facts().order;
+        // Rewrites and late replicas carry the time of their original.
+        let has_own_time = write.rewrite.is_none() && !write.is_late_replica();
+        if has_own_time && self.scan.backup.is_before_bucket(write.slot.bucket, order)? {
+            let finding = write.finding("it went to the other history's bucket of this name");
+            return self.draft.note(FindingKind::Skipped, finding);
+        }
         if let Some(lock) = write.lock {
+            let rank = forks.rank_of_write(order);
             let newest = self.locks.entry(write.slot.bucket).or_default();
-            if write.position() >= newest.0 {
-                *newest = (write.position(), lock);
+            if rank >= newest.0 {
+                *newest = (rank, lock);
             }
         }
         if rewrites::merge(self.scan, self.draft, &write)? {
@@ -120,7 +128,6 @@ impl Walk<'_> {
             let finding = write.finding("it is the conversion of a version that was deleted or overwritten");
             return self.draft.note(FindingKind::Skipped, finding);
         }
-        let order = &write.last.facts().order;
         if let Some(rival) = self.scan.backup.rival(&write.slot, order, &self.draft.view())?
             && !rival.write.is_some_and(|rival| skip.contains(&rival))
         {
@@ -139,7 +146,9 @@ impl Walk<'_> {
             .pending
             .iter()
             .rev()
-            .take_while(|other| write.precedes(other))
+            .take_while(|other| {
+                write.precedes(other) || forks.is_misordered(order, &other.last.facts().order)
+            })
             .count();
         self.pending.insert(self.pending.len() - later, write);
         Ok(())
@@ -191,15 +200,16 @@ impl Walk<'_> {
     fn replay_versioning(&mut self, write: &Write) -> Result<(), RebuildError> {
         let bucket = write.slot.bucket;
         let seen = write.versioning;
+        let rank = self.scan.backup.forks.rank_of_write(&write.last.facts().order);
         let before = self.set_versioning(bucket, seen)?;
         let newest = self
             .versioning
             .entry(bucket)
-            .or_insert((self.scan.backup.position(), before));
+            .or_insert((self.scan.backup.end(self.scan.rebuild.last_change)?, before));
         let is_first = newest.1 == Versioning::Off;
         match write.rewrite {
             _ if seen == Versioning::Off => {}
-            None if is_first || write.position() >= newest.0 => *newest = (write.position(), seen),
+            None if is_first || rank >= newest.0 => *newest = (rank, seen),
             // A rewrite tells only that the bucket keeps versions.
             Some(_) if is_first => newest.1 = Versioning::Enabled,
             _ => {}
@@ -248,6 +258,7 @@ impl Walk<'_> {
         if write.object.placement != StorageClass::Standard {
             self.draft.enable(Feature::StorageClasses)?;
         }
+        let mut replaced = None;
         let (kind, mut verdict) = match part {
             Some((upload, _)) => (
                 FindingKind::Part,
@@ -258,6 +269,7 @@ impl Walk<'_> {
                 if let Some(current) = queries::current(&self.draft.view(), bucket, &key)? {
                     finding.detail = format!("in the place of the version with the ETag {}", current.etag);
                 }
+                replaced = self.replaced_version(&write)?;
                 (FindingKind::Object, Ok(()))
             }
         };
@@ -273,13 +285,43 @@ impl Walk<'_> {
             verdict = self.draft.try_step(write.step(self.scan.rebuild.factor))?;
         }
         finding.detail = match verdict {
-            Ok(()) => return self.draft.note(kind, finding),
+            Ok(()) => {
+                if let Some(replaced) = replaced {
+                    self.draft.note(FindingKind::Superseded, replaced)?;
+                }
+                return self.draft.note(kind, finding);
+            }
             Err(Rejection::UploadExists) => "its upload had ended at the time of the backup".to_owned(),
             // The original commit was rejected too, for example for an oversized record. One write must not fail the
             // rebuild.
             Err(rejection) => format!("the state rejects it: {rejection:?}"),
         };
         self.draft.note(FindingKind::Skipped, finding)
+    }
+
+    /// The backup's version that a write is about to replace. With two histories, its writer may never have seen that.
+    fn replaced_version(&self, write: &Write) -> Result<Option<FindingRecord>, RebuildError> {
+        let backup = self.scan.backup;
+        if !backup.has_forked() || !write.is_null() {
+            return Ok(None);
+        }
+        let view = self.draft.view();
+        let null = queries::lookup(
+            &view,
+            write.slot.bucket,
+            &write.slot.key,
+            Some(&VersionName::Null),
+        )?;
+        let Lookup::Object(object) = null else {
+            return Ok(None);
+        };
+        Ok(Some(FindingRecord {
+            blob: blobs_of(&view, &object)?.first().copied(),
+            size: Some(object.size),
+            written: Some(object.modified),
+            ..write.finding(format!("by {}", write.id()))
+        })
+        .filter(|_| object.version.incarnation <= backup.incarnation))
     }
 
     /// No footer tells whether an upload was completed, or with which parts.

@@ -159,6 +159,38 @@ pub fn list_absent(
     is_expected: &dyn Fn(&ObjectRecord) -> bool,
     report: &Report<'_>,
 ) -> Result<u64, RebuildError> {
+    list_missing(newer, restored, &|object, _| is_expected(object), report)
+}
+
+/// Like [`list_absent`], for a state of another history that shares the log up to `shared_through`. A shared version that
+/// `restored` lacks was deleted there, and one with a later successor was overwritten, so neither is listed.
+pub fn list_unshared(
+    other: &View,
+    restored: &View,
+    shared_through: Option<u64>,
+    is_expected: &dyn Fn(&ObjectRecord) -> bool,
+    report: &Report<'_>,
+) -> Result<u64, RebuildError> {
+    let identity = queries::identity(other)?.ok_or(RebuildError::Lost("the identity"))?;
+    let last_shared = (identity.incarnation.counter, shared_through.unwrap_or(0));
+    let is_lost = |object: &ObjectRecord, successor: Option<&ObjectRecord>| {
+        let is_shared = (object.version.incarnation, object.version.index) <= last_shared;
+        let is_overwritten =
+            object.is_null && successor.is_some_and(|found| found.modified > object.modified);
+        is_expected(object) && !is_shared && !is_overwritten
+    };
+    list_missing(other, restored, &is_lost, report)
+}
+
+/// Whether a version is expected, given the one that the restored state has under its name.
+type IsExpected<'a> = &'a dyn Fn(&ObjectRecord, Option<&ObjectRecord>) -> bool;
+
+fn list_missing(
+    newer: &View,
+    restored: &View,
+    is_expected: IsExpected<'_>,
+    report: &Report<'_>,
+) -> Result<u64, RebuildError> {
     let mut count = 0;
     for (bucket, record) in queries::buckets_after(newer, None, usize::MAX)? {
         for row in rows::versions(newer, bucket, VersionStart::Beginning) {
@@ -167,11 +199,16 @@ pub fn list_absent(
             };
             let name = VersionName::of(object.version, object.is_null);
             let is_locked = lock_of(&object).is_some();
-            if !is_locked && !is_expected(&object) {
+            let found = match queries::lookup(restored, bucket, &key, Some(&name))? {
+                Lookup::Object(found) => Some(found),
+                Lookup::DeleteMarker(_) | Lookup::Nothing => None,
+            };
+            if !is_locked && !is_expected(&object, found.as_deref()) {
                 continue;
             }
-            let cause = match queries::lookup(restored, bucket, &key, Some(&name))? {
-                Lookup::Object(found) if found.version == object.version => {
+            let cause = match found {
+                // Two histories can assign the same version id.
+                Some(found) if (found.version, found.modified) == (object.version, object.modified) => {
                     if !is_locked || lock_of(&found) == lock_of(&object) {
                         continue;
                     }

@@ -3,13 +3,15 @@
 //! Backends are never changed, so this can run beside a cluster. Listings are kept on the disk.
 
 mod backends;
+mod left_out;
 mod losses;
 mod replicas;
 mod shards;
 #[cfg(test)]
 mod tests;
 
-pub use losses::{Loss, Totals, list_absent};
+use left_out::LeftOutWrites;
+pub use losses::{Loss, Totals, list_absent, list_unshared};
 use node_cluster::settings::{agreement, storage_policy};
 use node_config::Config;
 use node_crypto::keys::KeyringContents;
@@ -28,12 +30,14 @@ use crate::rebuild::classes::{add_later_classes, repeat_transitions};
 use crate::rebuild::draft::Draft;
 use crate::rebuild::keyrings::newest_keyring;
 use crate::rebuild::originals::ListedTransfers;
-use crate::rebuild::{Source, history, named_keys};
+use crate::rebuild::{Forks, Source, history, named_keys};
 
 /// Receives findings as they are made.
 pub struct Report<'a> {
     pub warn: &'a dyn Fn(String),
     pub lost: &'a dyn Fn(Loss),
+    /// Receives the description of a write that only its footer shows.
+    pub left_out: &'a dyn Fn(String),
 }
 
 /// Dropping it leaves the store empty.
@@ -44,6 +48,8 @@ pub struct Staged {
     pub moved: u64,
     /// Replicas of writes that came after the backup.
     pub later: u64,
+    /// How many writes are left out, if the backup's incarnation has another history.
+    pub left_out_writes: Option<u64>,
     /// The cluster time of the backup.
     taken: MillisUtc,
 }
@@ -54,17 +60,24 @@ impl Staged {
         config: &Config,
         store: Store,
         file: &Restore,
+        mut forks: Forks,
         report: &Report<'_>,
     ) -> Result<Self, RebuildError> {
         let newest = newest_incarnation(config, file.about.cluster).await?;
         let (staging, before) =
             store.stage_restore(&mut file.copy()?, &beginning(&config.node, newest.as_ref()))?;
         let catalog = Catalog::open(staging.scratch()?)?;
-        let backup = Backup::new(before)?;
         let mut draft = Draft::new(staging);
 
         let sources = backends::enter(config, file, &mut draft, report).await?;
-        let listing = replicas::list(&sources, &backup, &catalog, &mut draft, report).await?;
+        forks.add_marked(&sources).await;
+        let backup = Backup::with_forks(before, forks)?;
+        let left_out = match backup.has_forked() {
+            true => Some(LeftOutWrites::new(config, &sources, &backup, report).await?),
+            false => None,
+        };
+        let listing =
+            replicas::list(&sources, &backup, &catalog, left_out.as_ref(), &mut draft, report).await?;
         let moved = replicas::update(&listing.backends, &catalog, &mut draft)?;
         update_classes(config, file, &backup, &mut draft, report)?;
         for (bucket, message) in history::shorten(&mut draft, &backup)? {
@@ -86,6 +99,9 @@ impl Staged {
             report,
         )?;
         Ok(Self {
+            left_out_writes: left_out
+                .map(|writes| writes.report(&catalog, report))
+                .transpose()?,
             draft,
             totals,
             moved,
@@ -94,7 +110,7 @@ impl Staged {
         })
     }
 
-    /// Also counts the versions that only a newer state has.
+    /// Also counts the versions that only a newer state of the same history has.
     pub fn compare(
         &mut self,
         newer: &View,

@@ -8,6 +8,7 @@ use raft_types::commands::{AddReplica, Adopt};
 use raft_types::records::ReplicaState;
 
 use super::Report;
+use super::left_out::LeftOutWrites;
 use super::shards::{has_shard_length, identify};
 use crate::rebuild::backup::{AttemptInBackup, Backup, later_shards, listed_replica};
 use crate::rebuild::catalog::Catalog;
@@ -26,12 +27,13 @@ pub(super) async fn list(
     sources: &[Source],
     backup: &Backup,
     catalog: &Catalog,
+    left_out: Option<&LeftOutWrites>,
     draft: &mut Draft,
     report: &Report<'_>,
 ) -> Result<Listing, RebuildError> {
     let mut listing = Listing::default();
     for source in sources {
-        match list_backend(source, backup, catalog, draft, report).await {
+        match list_backend(source, backup, catalog, left_out, draft, report).await {
             Ok(later) => {
                 listing.backends.push(source.identity.backend);
                 listing.later += later;
@@ -49,6 +51,7 @@ async fn list_backend(
     source: &Source,
     backup: &Backup,
     catalog: &Catalog,
+    left_out: Option<&LeftOutWrites>,
     draft: &mut Draft,
     report: &Report<'_>,
 ) -> Result<u64, RebuildError> {
@@ -56,10 +59,13 @@ async fn list_backend(
     let mut pages = source.list(source.prefix.home());
     while let Some(page) = pages.next().await? {
         let mut unidentified = Vec::new();
+        let mut unknown = Vec::new();
         for listed in page.iter().filter_map(|entry| source.attempt(entry)) {
             let record = queries::blob(&backup.view, listed.key.blob)?;
             let Some(content) = record.as_ref().and_then(|record| record.content.as_ref()) else {
-                later += u64::from(backup.standing(&listed)? == AttemptInBackup::Unknown);
+                if backup.standing(&listed)? == AttemptInBackup::Unknown {
+                    unknown.push(listed);
+                }
                 continue;
             };
             let known = record
@@ -78,6 +84,10 @@ async fn list_backend(
             }
         }
         identify(source, &unidentified, catalog, report).await?;
+        later += unknown.len() as u64;
+        if let Some(left_out) = left_out {
+            left_out.add(source, &unknown, backup, catalog).await?;
+        }
     }
     Ok(later)
 }

@@ -45,8 +45,9 @@ async fn adopts_later_shards_of_the_same_blob() {
     let report = Report {
         warn: &|line| warnings.borrow_mut().push(line),
         lost: &|_| {},
+        left_out: &|_| {},
     };
-    let listing = replicas::list(&sources, &backup, &catalog, &mut draft, &report)
+    let listing = replicas::list(&sources, &backup, &catalog, None, &mut draft, &report)
         .await
         .unwrap();
     assert_eq!(
@@ -114,6 +115,7 @@ async fn objects_under_an_unusable_named_key_are_lost_unless_it_was_destroyed() 
     let report = Report {
         warn: &|_| {},
         lost: &|loss| assert!(loss.to_string().contains("its named key"), "{loss}"),
+        left_out: &|_| {},
     };
     for (destroyed, lost) in [(Vec::new(), 1), (vec![base], 0)] {
         let totals = losses::list(

@@ -21,11 +21,12 @@ use std::collections::BTreeSet;
 
 pub use marks::carry_marks;
 use node_cluster::backup::fetch::{Fetched, fetch};
+use node_cluster::backup::lineage::Lineage;
 use node_cluster::replacement::exposed_in;
 use node_config::Config;
 use node_crypto::ClusterSecret;
 use node_storage::replicas::markers::Conflict;
-use raft::View;
+use raft::{LogComparison, View};
 use raft_machine::apply::{RecoveryStep, Revocation};
 use raft_machine::{Fault, RecoveryHold, queries};
 use raft_types::current::Table;
@@ -36,11 +37,13 @@ pub use taken_back::lost_without_backup;
 
 use crate::destination::replaced_folders;
 use crate::rebuild::draft::Draft;
-use crate::rebuild::{RebuildError, named_keys};
+use crate::rebuild::{Forks, RebuildError, named_keys};
 
 /// The states that may know of later revocations.
 #[derive(Default)]
 pub struct LaterStates {
+    /// The history of the state that the recovery begins with, if there is one.
+    pub origin: Option<Lineage>,
     /// The metadata that the recovery replaces.
     pub own: Option<Fetched>,
     pub backups: Vec<Fetched>,
@@ -171,7 +174,7 @@ struct Comparison<'a> {
 }
 
 impl LaterStates {
-    /// Adds the last automatic backup of each incarnation from `first` on, as far as they can be read.
+    /// Adds the last automatic backup of each history from the incarnation `first` on, as far as they can be read.
     pub async fn add_backups(&mut self, config: &Config, first: IncarnationCounter, warn: &dyn Fn(String)) {
         let last_of = async |only| {
             fetch(config, MillisUtc(u64::MAX), only, warn)
@@ -185,10 +188,57 @@ impl LaterStates {
         };
         let Some(newest) = last_of(None).await else { return };
         for counter in first.0..newest.position().0.0 {
+            let last = last_of(Some(IncarnationCounter(counter))).await;
             self.backups
-                .extend(last_of(Some(IncarnationCounter(counter))).await);
+                .extend(last.into_iter().flat_map(Fetched::into_histories));
         }
-        self.backups.push(newest);
+        self.backups.extend(newest.into_histories());
+    }
+
+    fn states(&self) -> impl Iterator<Item = &Fetched> {
+        self.backups.iter().chain(&self.replaced).chain(&self.own)
+    }
+
+    /// Compares a state's history with the origin's. One that has served in a conflict always counts as forked.
+    pub fn compare_history(&self, state: &Fetched) -> Result<LogComparison, Fault> {
+        let mut comparison = match &self.origin {
+            Some(origin) => origin.compare(&state.lineage()?),
+            None => LogComparison::default(),
+        };
+        comparison.has_forked |= state.is_split();
+        Ok(comparison)
+    }
+
+    /// The incarnations in which these states show more than one history.
+    pub fn forks(&self) -> Result<Forks, Fault> {
+        let mut forks = Forks::default();
+        for state in self.states() {
+            if state.has_forked_backups
+                || self.compare_history(state)?.has_forked
+                || self.has_unexplained_conflict(state)?
+            {
+                forks.add(state.position().0);
+            }
+        }
+        Ok(forks)
+    }
+
+    /// A halted cluster has found later writes on the backends. They are of its own history only if a backup continues
+    /// it. An origin with a conflict needs no such check, because it always counts as forked.
+    fn has_unexplained_conflict(&self, state: &Fetched) -> Result<bool, Fault> {
+        if state.conflict.is_none() || self.origin.as_ref().is_some_and(Lineage::has_conflict) {
+            return Ok(false);
+        }
+        let lineage = state.lineage()?;
+        let backups = self
+            .backups
+            .iter()
+            .map(Fetched::lineage)
+            .collect::<Result<Vec<_>, _>>()?;
+        Ok(!backups
+            .iter()
+            .chain(&self.origin)
+            .any(|later| lineage.is_continued_by(later)))
     }
 
     pub async fn add_replaced(&mut self, config: &Config) {
@@ -200,7 +250,8 @@ impl LaterStates {
         let Some(own) = &self.own else { return Ok(false) };
         let mut others = self.backups.iter().map(Fetched::position).chain([position]);
         let is_newest = own.position().0 == position.0 && others.all(|other| other <= own.position());
-        Ok(is_newest && own.conflict.is_none() && queries::nodes(&own.state.view())?.len() == 1)
+        let has_one_history = own.conflict.is_none() && !self.forks()?.has_any_from(position.0);
+        Ok(is_newest && has_one_history && queries::nodes(&own.state.view())?.len() == 1)
     }
 
     /// Repeats the revocations after `position`, which is the incarnation and index that `draft` began with.
@@ -211,31 +262,26 @@ impl LaterStates {
         position: (IncarnationCounter, u64),
         secret: Option<&ClusterSecret>,
     ) -> Result<AccessReport, RebuildError> {
-        let mut states: Vec<_> = self
-            .backups
-            .iter()
-            .chain(&self.replaced)
-            .chain(&self.own)
-            .collect();
         let is_draft_split =
             Conflict::of_incarnation(&draft.view(), position.0)?.is_some_and(|conflict| conflict.is_split());
-        let is_split = |state: &Fetched| is_draft_split || state.is_split();
+        let mut states = Vec::new();
+        for state in self.states() {
+            states.push(OtherState {
+                view: state.state.view(),
+                position: state.position(),
+                is_split: is_draft_split || self.compare_history(state)?.has_forked,
+            });
+        }
         // Indexes do not order the branches of one incarnation. A split state comes after the others of its
         // incarnation, whose settings and documents would otherwise replace what it has narrowed.
-        states.retain(|state| {
-            state.position() > position || (state.position().0 == position.0 && is_split(state))
-        });
-        states.sort_by_key(|state| (state.position().0, is_split(state), state.position().1));
-        let views = states.iter().map(|state| OtherState {
-            view: state.state.view(),
-            position: state.position(),
-            is_split: is_split(state),
-        });
+        states
+            .retain(|state| state.position > position || (state.position.0 == position.0 && state.is_split));
+        states.sort_by_key(|state| (state.position.0, state.is_split, state.position.1));
         let origin = Origin {
             position,
             is_split: is_draft_split,
         };
-        compare(config, draft, origin, views, secret, self.is_complete(position)?)
+        compare(config, draft, origin, states, secret, self.is_complete(position)?)
     }
 }
 

@@ -184,6 +184,8 @@ impl Site {
             configured: self.configured.clone(),
             choices: &self.choices,
             earlier,
+            forks: super::Forks::default(),
+            last_change: None,
             address: String::new(),
             progress: &|_| {},
         };

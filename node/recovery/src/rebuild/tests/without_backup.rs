@@ -107,7 +107,11 @@ fn the_read_index_orders_writes_whatever_the_clocks_say() {
                 unix_ms,
             },
         };
-        crate::rebuild::catalog::footer_key(raft_types::BucketId(1), &facts)
+        crate::rebuild::catalog::footer_key(
+            raft_types::BucketId(1),
+            &facts,
+            &crate::rebuild::Forks::default(),
+        )
     };
     assert!([key(1, 255, 900), key(1, 256, 5), key(1, 256, 6), key(2, 1, 1)].is_sorted_by(|a, b| a < b));
 }

@@ -226,14 +226,24 @@ pub(super) fn change_user(world: &mut World) -> Option<()> {
     }
     let user = world.new_name("user");
     let bucket = world.any_bucket()?;
-    world.admin(&format!("users create {user} --buckets {bucket}"));
-    let key = world.admin(&format!("access-keys create {user}"));
-    let text = |field: &str| key[field].as_str().unwrap().to_owned();
-    world
-        .access_keys
-        .insert(user.clone(), (text("access_key_id"), text("secret_access_key")));
-    world.model.users.insert(user, [bucket].into());
+    world.add_user(&user, &bucket);
     Some(())
+}
+
+impl World {
+    /// Creates a managed user with an access key.
+    pub(super) fn add_user(&mut self, user: &str, bucket: &str) {
+        self.admin(&format!("users create {user} --buckets {bucket}"));
+        let key = self.admin(&format!("access-keys create {user}"));
+        let text = |field: &str| key[field].as_str().unwrap().to_owned();
+        self.access_keys.insert(
+            user.to_owned(),
+            (text("access_key_id"), text("secret_access_key")),
+        );
+        self.model
+            .users
+            .insert(user.to_owned(), [bucket.to_owned()].into());
+    }
 }
 
 /// Budgets that suffice, but whose share for housekeeping is soon spent.

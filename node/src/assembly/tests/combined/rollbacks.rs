@@ -74,7 +74,7 @@ pub(super) fn put_back(volume: &Path) {
     fs::rename(volume.with_extension("snapshot"), volume).unwrap();
 }
 
-fn await_problem(data: &Path, text: &str) {
+pub(super) fn await_problem(data: &Path, text: &str) {
     let line = format!("holdfast admin --json --data-dir {} status", data.display());
     let status = || crate::cli::captured::run_with_code(&line);
     let code = sim::wait(Duration::from_secs(30), Duration::from_millis(200), || {
@@ -102,7 +102,7 @@ impl World {
             .collect()
     }
 
-    fn data_folders(&self) -> Vec<PathBuf> {
+    pub(super) fn data_folders(&self) -> Vec<PathBuf> {
         Vec::from_iter((0..self.addresses.len().max(1)).map(|index| self.own_path("data", index)))
     }
 

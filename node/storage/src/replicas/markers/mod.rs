@@ -6,6 +6,7 @@
 
 mod guard;
 mod object;
+mod offline;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -15,17 +16,19 @@ use std::sync::Arc;
 
 use node_backend::breaker::Breaker;
 use node_backend::capabilities::VersionSupport;
-use node_backend::identity::{MARKER_FOLDER, Verdict};
+use node_backend::identity::Verdict;
 use node_backend::{
-    Backend, BackendKey, Body, Class, GetOptions, Guard, KeyError, KeyPrefix, ListRequest, Listing,
-    Operation, PutMode, PutOptions, Target, TargetKind,
+    Backend, BackendKey, Body, Class, Guard, KeyError, KeyPrefix, ListRequest, Listing, Operation, PutMode,
+    PutOptions, Target, TargetKind,
 };
 use raft_machine::{Fault, ReadTables};
 use raft_types::BackendId;
 use raft_types::current::Outcome;
 
 pub(super) use self::guard::MarkerGuard;
-use self::object::{MAX_LENGTH, Stamp};
+use self::object::Stamp;
+pub use self::offline::is_blocked;
+use self::offline::read_stamp;
 pub use self::rows::{Conflict, ConflictState, DiscardedHistory, Evidence};
 use crate::metadata::Metadata;
 
@@ -70,7 +73,7 @@ impl Marker {
         backend: IdentityGuard,
         prefix: &KeyPrefix,
     ) -> Result<Self, KeyError> {
-        let key = BackendKey::system(prefix, &format!("{MARKER_FOLDER}/current"))?;
+        let key = object::key(prefix)?;
         Ok(Self {
             metadata,
             backend,
@@ -157,15 +160,7 @@ impl Marker {
 
     /// `None` if the marker is missing or damaged, or belongs to another identity.
     async fn read(&self) -> Result<Option<Stamp>, MarkerError> {
-        let read = async {
-            let download = self.backend.inner().get(&self.key, GetOptions::default()).await?;
-            if download.head.size > MAX_LENGTH {
-                return Ok(None);
-            }
-            let bytes = download.body.collect().await?;
-            Ok::<_, node_backend::Error>(Stamp::parse(&bytes, self.backend.expected()))
-        };
-        match read.await {
+        match read_stamp(self.backend.inner(), &self.key, self.backend.expected()).await {
             Err(error) if error.class() == Class::Suspect => Ok(None),
             result => result.map_err(MarkerError::Read),
         }

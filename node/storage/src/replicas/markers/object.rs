@@ -11,12 +11,18 @@
 //! ```
 //! `check` is the CRC-64/NVME of the preceding lines.
 
-use node_backend::Identity;
+use node_backend::identity::MARKER_FOLDER;
+use node_backend::{BackendKey, Identity, KeyError, KeyPrefix};
 use node_crypto::Crc64Nvme;
 use prost::Message;
 
 /// A larger object is not read. A valid one has about 200 bytes.
 pub(super) const MAX_LENGTH: u64 = 4_096;
+
+/// Where the marker is on a backend with this prefix.
+pub(super) fn key(prefix: &KeyPrefix) -> Result<BackendKey, KeyError> {
+    BackendKey::system(prefix, &format!("{MARKER_FOLDER}/current"))
+}
 
 /// The value of a marker.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]

@@ -11,6 +11,7 @@ pub(super) mod disks;
 mod excuses;
 mod failpoints;
 mod faults;
+mod forks;
 mod keys;
 mod lifecycle;
 mod oracle;
