@@ -4,6 +4,7 @@
 //! The files of both histories then have the same kind of names, and even equal ones. A leader checks a backend's files
 //! before it adds one, so a backend normally holds one history. If it holds two, a replay still follows only one.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft::LogFingerprints;
@@ -101,9 +102,8 @@ impl Reader<'_> {
                     continue;
                 };
                 for (holder, segment) in [(backend, last), (other_backend, other)] {
-                    if !read.contains_key(&(holder, *segment.0)) {
-                        let fingerprints = self.fingerprints(*segment).await;
-                        read.insert((holder, *segment.0), fingerprints.unwrap_or_default());
+                    if let Entry::Vacant(entry) = read.entry((holder, *segment.0)) {
+                        entry.insert(self.fingerprints(*segment).await.unwrap_or_default());
                     }
                 }
                 if read[&(backend, *last.0)]
