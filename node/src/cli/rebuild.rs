@@ -114,16 +114,14 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     let mut own = match (destination.old.take(), &earlier) {
         // A rebuild that is not accepted may be repeated with other options.
         (Some(old), Some(earlier)) if is_unaccepted(&old) => runtime.block_on(last_replaced(local, earlier)),
-        (Some(old), None) if is_unaccepted(&old) => {
-            let replaced = runtime.block_on(last_replaced(local, &old));
-            replaced.filter(|replaced| replaced.conflict.is_some())
-        }
+        (Some(old), None) if is_unaccepted(&old) => match runtime.block_on(last_replaced(local, &old)) {
+            Some(replaced) if runtime.block_on(lacks_other_history(&config, &replaced))? => Some(replaced),
+            _ => None,
+        },
         (old, _) => old,
     };
-    if let Some(own) = own
-        .as_ref()
-        .filter(|own| own.conflict.is_none() && earlier.is_none())
-        && !runtime.block_on(has_forked_from_backups(&config, own))?
+    if let Some(own) = own.as_ref().filter(|_| earlier.is_none())
+        && !runtime.block_on(lacks_other_history(&config, own))?
     {
         let error = raft::Error::NotEmpty {
             path: local.data_dir.clone(),
@@ -229,8 +227,11 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     finish(destination, local, &incarnation).map(|()| print_next_step())
 }
 
-/// Whether the automatic backups show another history, which the node has not noticed yet.
-async fn has_forked_from_backups(config: &Config, own: &Fetched) -> Result<bool, RebuildError> {
+/// Whether the node has found another history on the backends, or the automatic backups show one.
+async fn lacks_other_history(config: &Config, own: &Fetched) -> Result<bool, RebuildError> {
+    if own.conflict.is_some() {
+        return Ok(true);
+    }
     let mut later = LaterStates {
         origin: Some(own.lineage()?),
         ..LaterStates::default()

@@ -87,6 +87,9 @@ pub(super) fn restore(arguments: &RestoreArgs) -> Result<(), CommandError> {
     // A time selects the history by itself.
     let own = destination.old.as_ref().filter(|_| arguments.until.is_none());
     let (source, other_histories) = choose(candidates, own, &config)?;
+    if arguments.dry_run && arguments.until.is_none() && !other_histories.is_empty() {
+        warn("a real restore takes the other history if this node has reported the conflict, because it then has this one; select a history with --until".to_owned());
+    }
     let about = &source.backup.about;
     print_line(&format!(
         "cluster       {}\nincarnation   {}\nlast entry    {} in term {}\nsize          {} bytes",
@@ -297,8 +300,8 @@ fn choose(
     }
     let fetched = states.remove(chosen);
     print_time("backup of", &fetched)?;
-    for older in &states[chosen..] {
-        let end = time_of(older)?;
+    for other in &states {
+        let end = time_of(other)?;
         warn(format!(
             "the backups also hold another history; to restore that one, pass `--until {end}`"
         ));
@@ -378,7 +381,8 @@ fn describe_left_out(staged: &Staged) -> Option<String> {
     let writes = staged.left_out_writes.filter(|_| staged.later > 0)?;
     Some(format!(
         "{} replicas with {writes} listed writes would be left out, so nothing was changed; run `holdfast rebuild`, \
-         which keeps the PUTs of both histories, or pass --accept-loss",
+         which keeps the PUTs of both histories, or pass --accept-loss. A rebuild cannot merge them once the restored \
+         cluster has run",
         staged.later
     ))
 }

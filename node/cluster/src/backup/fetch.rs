@@ -212,7 +212,7 @@ async fn replay_each(
     newest.has_forked_backups = newest.position().0.0 == incarnation;
     // A replay up to a time can end before the fork.
     for (_, other_lineage, mut other, _) in ends {
-        if other.position().0 == newest.position().0 && !lineage.contains(&other_lineage) {
+        if other.position().0 == newest.position().0 && !other_lineage.has_only_commands_of(&lineage) {
             other.has_forked_backups = true;
             newest.other_histories.push(other);
         }

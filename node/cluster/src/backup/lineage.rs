@@ -95,6 +95,16 @@ impl Lineage {
             && other.last_entry <= self.last_entry
     }
 
+    /// Whether all entries with commands are known to be in `other` too. A replay that stops just after a fork can have
+    /// a blank entry of its own.
+    pub(super) fn has_only_commands_of(&self, other: &Self) -> bool {
+        self.compare(other).shared_through.is_some_and(|index| {
+            let mut shared = self.entries.clone();
+            shared.truncate_after(index);
+            shared.last_time() == self.entries.last_time()
+        })
+    }
+
     /// Whether `other` is a later state of this history. A halted cluster's own backup is not, although it can end after
     /// the last change.
     pub fn is_continued_by(&self, other: &Self) -> bool {

@@ -232,10 +232,12 @@ impl Rebuild<'_> {
             undelete::prepare(draft, &catalog, &earlier.view)?;
         }
         let keyring = buckets::unlock(draft, self.master, self.choices)?;
+        let quarantined_keyrings = self.quarantined_keyrings(&backup).await?;
         let scan = Scan {
             rebuild: self,
             keyring: &keyring,
             forked_keyrings: &forked_keys::unlock_each(&forked_keyrings, self.master),
+            quarantined_keyrings: &forked_keys::unlock_each(&quarantined_keyrings, self.master),
             catalog: &catalog,
             backup: &backup,
             policy: &policy,
@@ -302,6 +304,22 @@ impl Rebuild<'_> {
         let keyrings = read_each(incarnation).await?;
         for keyring in &keyrings {
             forked_keys::adopt_additions(draft, keyring, backup, self.choices)?;
+        }
+        Ok(keyrings)
+    }
+
+    /// The backup's keys and those of each incarnation that it has in quarantine. Empty without a quarantine.
+    async fn quarantined_keyrings(&self, backup: &Backup) -> Result<Vec<KeyringContents>, RebuildError> {
+        let mut incarnations = queries::incarnations(&backup.view)?;
+        incarnations.retain(|(counter, row)| *counter < backup.incarnation && row.quarantine_ended.is_none());
+        if incarnations.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut keyrings = vec![keys_of(&backup.view)?];
+        for (counter, _) in incarnations {
+            // A keyring that cannot be read only leaves some skipped writes without a name.
+            keyrings
+                .extend(forked_keys::read_each(&self.remains.sources, counter.0, self.master, &drop).await?);
         }
         Ok(keyrings)
     }

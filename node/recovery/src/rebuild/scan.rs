@@ -36,12 +36,22 @@ pub(super) struct Scan<'a> {
     pub(super) keyring: &'a Keyring,
     /// The keyrings of both histories after a fork. They name the writes whose keys clash with those in `keyring`.
     pub(super) forked_keyrings: &'a [Keyring],
+    /// The keyrings of the incarnations in quarantine. They name the writes that an earlier recovery has left out.
+    pub(super) quarantined_keyrings: &'a [Keyring],
     pub(super) catalog: &'a Catalog,
     pub(super) backup: &'a Backup,
     /// The settings that the rebuilt cluster starts with.
     pub(super) policy: &'a StoragePolicy,
     /// The state whose deleted objects are brought back.
     pub(super) earlier: Option<&'a Backup>,
+}
+
+/// How much of a listed file a rebuild reads.
+enum Reading {
+    Nothing,
+    /// Only to name a write in quarantine, which may have been acknowledged.
+    Footer,
+    Whole,
 }
 
 /// A replica under inspection.
@@ -75,17 +85,22 @@ impl Scan<'_> {
             let mut pages = source.list(source.prefix.home());
             while let Some(page) = pages.next().await? {
                 let mut unknown = Vec::new();
+                let mut quarantined = Vec::new();
                 for seen in page
                     .iter()
                     .filter_map(|entry| source.attempt(entry))
                     .map(|listed| Sighting { source, listed })
                 {
-                    if self.is_to_be_read(draft, &seen)? {
-                        unknown.push(seen);
-                    } else {
-                        count(&seen.listed);
+                    match self.reading_of(draft, &seen)? {
+                        Reading::Nothing => count(&seen.listed),
+                        Reading::Footer => {
+                            count(&seen.listed);
+                            quarantined.push(seen);
+                        }
+                        Reading::Whole => unknown.push(seen),
                     }
                 }
+                self.note_quarantined(draft, &quarantined).await?;
                 let reads = unknown
                     .iter()
                     .map(|seen| async move { (seen, self.read(seen).await) });
@@ -127,15 +142,34 @@ impl Scan<'_> {
         Ok(())
     }
 
-    /// Whether a replica must be read. Handles the cases that its key and the backup alone decide.
-    fn is_to_be_read(&self, draft: &mut Draft, seen: &Sighting<'_>) -> Result<bool, RebuildError> {
+    async fn note_quarantined(&self, draft: &mut Draft, files: &[Sighting<'_>]) -> Result<(), RebuildError> {
+        let reads = files.iter().map(|seen| async move {
+            (
+                seen,
+                read_footer(seen.source, &seen.listed, self.quarantined_keyrings).await,
+            )
+        });
+        let mut reads = stream::iter(reads).buffer_unordered(READS_AT_ONCE);
+        while let Some((seen, read)) = reads.next().await {
+            let footer = read?.map(|(footer, _)| footer);
+            let why = "an earlier recovery has left it out, and it is in quarantine";
+            draft.note(FindingKind::Skipped, seen.finding(footer.as_ref(), why))?;
+        }
+        Ok(())
+    }
+
+    /// Also handles the cases that a replica's key and the backup alone decide.
+    fn reading_of(&self, draft: &mut Draft, seen: &Sighting<'_>) -> Result<Reading, RebuildError> {
         if !draft.adopt_incarnation(seen.listed.key.incarnation)? {
             let why = "it was written by a conflicting incarnation of the cluster, such as another restore of the same backup";
             draft.note(FindingKind::Skipped, seen.finding(None, why))?;
-            return Ok(false);
+            return Ok(Reading::Nothing);
         }
+        let is_quarantined = seen.listed.key.incarnation.counter < self.backup.incarnation
+            && !self.quarantined_keyrings.is_empty();
         match self.standing(&seen.listed)? {
-            AttemptInBackup::Unknown => return Ok(true),
+            AttemptInBackup::Unknown => return Ok(Reading::Whole),
+            AttemptInBackup::Orphan if is_quarantined => return Ok(Reading::Footer),
             AttemptInBackup::Replica => self.catalog.add_listed(&seen.listed)?,
             AttemptInBackup::Garbage => {}
             AttemptInBackup::Orphan => {
@@ -144,7 +178,7 @@ impl Scan<'_> {
                 draft.note(FindingKind::Skipped, seen.finding(None, why))?;
             }
         }
-        Ok(false)
+        Ok(Reading::Nothing)
     }
 
     fn standing(&self, listed: &Listed) -> Result<AttemptInBackup, RebuildError> {

@@ -334,7 +334,8 @@ pub(crate) fn compare(
         } else {
             sources.add(&comparison.later, other.position)?;
         }
-        newest = Some((comparison.later, fork));
+        let is_branch = other.is_split || (fork.has_diverged && fork.was_recovered);
+        newest = Some((comparison.later, is_branch));
         unrelated = None;
     }
     // The record would claim that the draft has the revocations in those settings.
@@ -342,8 +343,7 @@ pub(crate) fn compare(
         sources.store(draft)?;
     }
     let view = draft.view();
-    if let Some((later, fork)) = newest {
-        let is_branch = fork.has_diverged && fork.was_recovered;
+    if let Some((later, is_branch)) = newest {
         let lines = taken_back::list(&view, &later, config, secret, is_branch)?;
         if is_branch {
             report.differences = lines;

@@ -302,7 +302,24 @@ fn rebuild_after_a_late_halt_without_the_first_backups() {
 
 #[test]
 fn rebuild_before_the_fork_is_noticed() {
-    simulate(17, 1, Outage::Down, Discovery::Never, rebuild);
+    sim::run(17, || {
+        let mut fork = Fork::with_first_history(17, 1);
+        // The second history then has no backups, so only the node's metadata shows it.
+        fork.world.config["backup"]["enabled"] = json!(false);
+        fork.roll_back(Outage::Down);
+        fork.world.config["backup"]["enabled"] = json!(true);
+        fork.discover(Discovery::Never);
+        let report = fork.world.offline("rebuild").unwrap();
+        assert!(
+            report.contains("differs") && !report.contains("taken back"),
+            "{report}"
+        );
+
+        // A repeated rebuild must start from the same metadata.
+        fork.start_recovered();
+        fork.world.node = None;
+        rebuild(&mut fork);
+    });
 }
 
 /// The first history has pruned its backups of the time before the fork, so the two have no log entry in common.
@@ -345,13 +362,17 @@ fn rebuild_on_three_nodes() {
 
 #[test]
 fn restore_after_a_provider_was_down() {
-    simulate(
-        7,
-        1,
-        Outage::Down,
-        Discovery::WhileServing,
-        Fork::check_restore_of_first,
-    );
+    simulate(7, 1, Outage::Down, Discovery::WhileServing, |fork| {
+        fork.check_restore_of_first();
+
+        // A later rebuild leaves the second history in quarantine, and must name its writes.
+        fork.world.advance(SETTLING_TIME);
+        fork.world.lose_metadata();
+        fork.world.offline("rebuild").unwrap();
+        fork.start_recovered();
+        let skipped = fork.world.try_admin_at(0, "rebuild list skipped").unwrap();
+        assert!(skipped.contains("\"second\""), "{skipped}");
+    });
 }
 
 #[test]
