@@ -82,9 +82,9 @@ trial: build-deps ## Build a less optimized binary in less time, as target/trial
 verify: ## Check formatting, lints, docs and dependencies; never writes
 	@deploy/install-build-deps build lint
 	@$(MAKE) --no-print-directory book
-	@deploy/install-venv "$(HOLDFAST_VENV)-lint" deploy/lint-tools.txt
-	deploy/lint-scripts "$(HOLDFAST_VENV)-lint"
-	deploy/lint-javascript/run "$(CACHE)/lint-javascript"
+	@.ci/install-venv "$(HOLDFAST_VENV)-lint" .ci/requirements/lint-tools.txt
+	.ci/lint-scripts "$(HOLDFAST_VENV)-lint"
+	.ci/lint-javascript/run "$(CACHE)/lint-javascript"
 	$(PREBUILT) .ci/check-dependencies licenses bans sources
 	$(CARGO) fmt --all --check
 	$(PREBUILT) $(CARGO) clippy --locked --workspace --all-targets $(FUZZ_FEATURE) -- -D warnings
@@ -103,7 +103,7 @@ check-api: build-deps ## Compare the public Rust API with the releases, or with 
 .PHONY: book
 book: ## Build the manual, and fail on warnings and dead links
 	@HOLDFAST_TOOLS="$(CACHE)/tools" deploy/install-build-deps book
-	PATH="$(CACHE)/tools/mdbook/bin:$$PATH" python3 deploy/build_book.py "$(CARGO_TARGET_DIR)/book"
+	PATH="$(CACHE)/tools/mdbook/bin:$$PATH" python3 .ci/build_book.py "$(CARGO_TARGET_DIR)/book"
 
 # Takes the README's screenshot of the console, after five minutes of load on a demo cluster.
 .PHONY: screenshot
@@ -116,7 +116,7 @@ screenshot: test-deps optimized ## Retake the README's screenshot
 
 define run-tests
 	@mkdir -p "$(dir $(HOLDFAST_SKIP_REPORT))" && : > "$(HOLDFAST_SKIP_REPORT)"
-	$(PREBUILT) deploy/run-tests $(1)
+	$(PREBUILT) .ci/run-tests $(1)
 	@deploy/report-skipped-tests "$(HOLDFAST_SKIP_REPORT)"
 endef
 
@@ -162,9 +162,9 @@ test-deploy: build-deps ## Test the packages, the Helm chart and the Nomad job w
 	@$(WITH_TOOLS) deploy/install-build-deps deb
 	@$(WITH_TOOLS) deploy/install-build-deps deploy
 	$(PREBUILT) .ci/build-debug
-	$(WITH_TOOLS) deploy/package/check "$(CARGO_TARGET_DIR)/debug/holdfast"
-	$(WITH_TOOLS) deploy/check-chart "$(CARGO_TARGET_DIR)/debug/holdfast"
-	$(PREBUILT) deploy/nomad/check "$(CARGO_TARGET_DIR)/debug/holdfast"
+	$(WITH_TOOLS) .ci/install/package.d/check "$(CARGO_TARGET_DIR)/debug/holdfast"
+	$(WITH_TOOLS) .ci/check-chart "$(CARGO_TARGET_DIR)/debug/holdfast"
+	$(PREBUILT) .ci/install/nomad.d/check "$(CARGO_TARGET_DIR)/debug/holdfast"
 
 # Runs the release binary as it is shipped: the package and the image in an emulated machine, the chart on a Kubernetes API
 # server, and the Nomad job. The newest package is the one that `deb` has just written. See CONTRIBUTING.md.
@@ -276,8 +276,8 @@ slow-deps: ## Install the servers, the clients and the browser of the slower tes
 	@deploy/install-build-deps build test fuse clocks browser slow
 
 client-deps: test-deps ## Install the data clients, Ansible and the OIDC provider of the slower tests
-	@deploy/install-venv "$(HOLDFAST_VENV)-data" deploy/data-clients.txt
-	@PIP_COMPILE=0 deploy/install-venv "$(HOLDFAST_VENV)-ansible" deploy/ansible-clients.txt
+	@.ci/install-venv "$(HOLDFAST_VENV)-data" .ci/requirements/data-clients.txt
+	@PIP_COMPILE=0 .ci/install-venv "$(HOLDFAST_VENV)-ansible" .ci/requirements/ansible-clients.txt
 	@deploy/install-build-deps oidc
 
 broker-deps: ## Install NATS and Kafka

@@ -106,7 +106,7 @@ jobs:
       - name: Package the chart
         run: |
           chmod +x binary/holdfast
-          deploy/check-chart binary/holdfast
+          .ci/check-chart binary/holdfast
           sed -i "s|^  repository: holdfast$|  repository: ${IMAGE:-holdfast}|" deploy/helm/holdfast/values.yaml
           helm package deploy/helm/holdfast --destination dist
       - name: Add names without a version, for releases/latest/download/

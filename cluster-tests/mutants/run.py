@@ -51,7 +51,7 @@ def check_ci(tests: list[str]) -> None:
     for name, bug in BUGS.items():
         count = sum(bug["test"] in test for test in tests)
         if count == 0:
-            problems.append(f"{name}: CI runs no test `{bug['test']}`; list it under `guards` in deploy/test-tiers.toml")
+            problems.append(f"{name}: CI runs no test `{bug['test']}`; list it under `guards` in .ci/test-tiers.toml")
         elif count > 1:
             problems.append(f"{name}: `{bug['test']}` matches {count} tests; name one in bugs.toml")
     if problems:

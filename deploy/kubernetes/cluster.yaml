@@ -1,4 +1,4 @@
-# Rendered from deploy/helm/cluster.yaml. To update: UPDATE_REFERENCE=1 deploy/check-chart HOLDFAST_BINARY
+# Rendered from deploy/helm/cluster.yaml. To update: UPDATE_REFERENCE=1 .ci/check-chart HOLDFAST_BINARY
 ---
 # Source: holdfast/templates/cluster.yaml
 apiVersion: policy/v1

@@ -31,7 +31,7 @@ pub fn scratch_folder() -> TempDir {
 
 /// The number of cases for a costly randomized test: an eighth in `make test`, and `full` otherwise.
 ///
-/// List the test under `sampled` in `deploy/test-tiers.toml`, so that `make test-slow` runs all cases.
+/// List the test under `sampled` in `.ci/test-tiers.toml`, so that `make test-slow` runs all cases.
 pub fn cases(full: u32) -> u32 {
     match std::env::var_os("SAMPLE_TEST_CASES") {
         Some(_) => full.div_ceil(8),

@@ -152,7 +152,7 @@ async fn s3cmd_moves_and_signs_urls() {
     desk.assert_moved().await;
 }
 
-/// The interpreter that has the packages of `deploy/data-clients.txt`.
+/// The interpreter that has the packages of `.ci/requirements/data-clients.txt`.
 fn data_python() -> String {
     let venv = std::env::var("HOLDFAST_VENV").unwrap_or_default();
     format!("{venv}-data/bin/python")

@@ -7,7 +7,7 @@ fn makefile() -> String {
 }
 
 fn test_script() -> String {
-    read(&root().join("deploy/run-tests"))
+    read(&root().join(".ci/run-tests"))
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn parts_of_test_all_cover_every_test_target() {
             let name = target.name.as_str();
             assert!(
                 words.contains(&name),
-                "add the test target {name} to a part in deploy/run-tests"
+                "add the test target {name} to a part in .ci/run-tests"
             );
         }
     }

@@ -1,6 +1,6 @@
 """Machines in private namespaces, on which the manual's addresses, ports and paths work unchanged.
 
-The only user is root, also under the name `holdfast`. `deploy/package/check` covers the real service user.
+The only user is root, also under the name `holdfast`. `.ci/install/package.d/check` covers the real service user.
 """
 
 import contextlib

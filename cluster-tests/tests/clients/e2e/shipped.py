@@ -28,7 +28,7 @@ def compose_config(variables: dict[str, str]) -> str:
 
 
 def chart_config() -> str:
-    """`deploy/check-chart` ensures that the manifest is what the chart renders from its example values."""
+    """`.ci/check-chart` ensures that the manifest is what the chart renders from its example values."""
     resources = yaml.safe_load_all(read("deploy/kubernetes/cluster.yaml"))
     (secret,) = (resource for resource in resources if resource["metadata"]["name"] == "holdfast-config")
     return secret["stringData"]["holdfast.yaml"]

@@ -1,4 +1,4 @@
-# Turns on the optional resources of both modes, for deploy/check-chart.
+# Turns on the optional resources of both modes, for .ci/check-chart.
 config:
   host: s3.example.com
   throttling: 100

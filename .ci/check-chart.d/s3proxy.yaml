@@ -1,4 +1,4 @@
-# Values in the form of s3proxy's chart, for deploy/check-chart.
+# Values in the form of s3proxy's chart, for .ci/check-chart.
 nameOverride: ""
 deploymentStrategy:
   type: RollingUpdate
