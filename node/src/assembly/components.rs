@@ -7,7 +7,7 @@ use node_cluster::attachment::keep_attaching::KeepAttaching;
 use node_cluster::attachment::stores::ConfiguredStores;
 use node_cluster::backup::markers::MarkerKeeper;
 use node_cluster::backup::shipper::Shipper;
-use node_cluster::settings::adopted::{Adopted, KeepAdopted};
+use node_cluster::settings::adopted::Adopted;
 use node_cluster::settings::managed::LoadedConfig;
 use node_console::Console;
 use node_server::lifecycle::Failure;
@@ -37,7 +37,6 @@ pub(super) struct NodeComponents {
     pub(super) settings: Arc<Adopted>,
     pub(super) local_status: Arc<LocalNodeStatus>,
     pub(super) backends: Arc<Backends>,
-    pub(super) following: KeepAdopted,
     pub(super) epochs: Arc<Epochs>,
     pub(super) keys: Arc<BucketKeys>,
     pub(super) jobs: Jobs,
@@ -52,14 +51,13 @@ impl NodeComponents {
             shipper,
             markers,
             console,
-            tasks,
+            mut tasks,
             config,
             stores,
             metadata,
             settings,
             local_status,
             backends,
-            following,
             epochs,
             keys,
             jobs,
@@ -69,11 +67,11 @@ impl NodeComponents {
         } = self;
         let session_lost = jobs.session_lost();
         let admin_api = admins.http_api();
+        let reads = ReadProbe::start(metadata.clone(), &mut tasks);
         let parts = Mutex::new(Some(Parts {
             shipper,
             tasks,
             admins,
-            following,
             jobs,
             attaching,
             gauges,
@@ -87,7 +85,7 @@ impl NodeComponents {
             config,
             admin_api,
             console,
-            reads: ReadProbe::start(metadata.clone()),
+            reads,
             metadata,
             settings,
             epochs,

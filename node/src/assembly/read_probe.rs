@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use node_server::telemetry::names;
+use node_storage::jobs::{BackgroundTask, BackgroundTasks, StepError};
 use node_storage::metadata::Metadata;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 /// Probe interval. Each probe costs as much as one read.
@@ -18,44 +18,18 @@ const LIMIT: Duration = Duration::from_secs(4);
 /// Delay after a failed probe. Short, because the probe has already waited unless it was rejected immediately.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// Probes periodically until dropped.
+/// The result of the latest probe.
 #[derive(Debug)]
 pub(super) struct ReadProbe {
     answered: watch::Receiver<bool>,
-    asking: JoinHandle<()>,
 }
 
 impl ReadProbe {
-    /// Starts probing. Reads are assumed to be available until a probe fails.
-    pub(super) fn start(metadata: Metadata) -> Self {
+    /// Probes until `tasks` shuts down. Reads are assumed to be available until a probe fails.
+    pub(super) fn start(metadata: Metadata, tasks: &mut BackgroundTasks) -> Self {
         let (answers, answered) = watch::channel(true);
-        let asking = tokio::spawn(async move {
-            loop {
-                let answered = metadata.can_serve_reads(LIMIT).await;
-                metrics::gauge!(names::QUORUM).set(u8::from(answered));
-                let changed =
-                    answers.send_if_modified(|before| std::mem::replace(before, answered) != answered);
-                match (changed, answered) {
-                    (true, true) => tracing::info!("reads are available again"),
-                    (true, false) => {
-                        tracing::warn!(
-                            "reads are unavailable: there is no leader, or this node is far behind it"
-                        );
-                    }
-                    (false, _) => {}
-                }
-                sleep(if answered { INTERVAL } else { AGAIN }).await;
-            }
-        });
-        Self { answered, asking }
-    }
-
-    /// Stops probing and waits until the task has released its metadata handle.
-    pub(super) async fn end(&self) {
-        self.asking.abort();
-        while !self.asking.is_finished() {
-            tokio::task::yield_now().await;
-        }
+        tasks.spawn(ProbeReads { metadata, answers });
+        Self { answered }
     }
 
     /// Whether the last probe succeeded.
@@ -64,8 +38,29 @@ impl ReadProbe {
     }
 }
 
-impl Drop for ReadProbe {
-    fn drop(&mut self) {
-        self.asking.abort();
+struct ProbeReads {
+    metadata: Metadata,
+    answers: watch::Sender<bool>,
+}
+
+impl BackgroundTask for ProbeReads {
+    const NAME: &'static str = "read-probe";
+    const STARTS_AT_ONCE: bool = true;
+
+    async fn wait(&mut self) {
+        let answered = *self.answers.borrow();
+        sleep(if answered { INTERVAL } else { AGAIN }).await;
+    }
+
+    async fn step(&mut self) -> Result<(), StepError> {
+        let answered = self.metadata.can_serve_reads(LIMIT).await;
+        metrics::gauge!(names::QUORUM).set(u8::from(answered));
+        let was_answered = self.answers.send_replace(answered);
+        if answered && !was_answered {
+            tracing::info!("reads are available again");
+        } else if !answered && was_answered {
+            tracing::warn!("reads are unavailable: there is no leader, or this node is far behind it");
+        }
+        Ok(())
     }
 }

@@ -16,7 +16,7 @@ use node_cluster::attachment::stores::ConfiguredStores;
 use node_cluster::backup::Backup;
 use node_cluster::backup::markers::MarkerKeeper;
 use node_cluster::backup::shipper::Shipper;
-use node_cluster::settings::adopted::{Adopted, KeepAdopted};
+use node_cluster::settings::adopted::Adopted;
 use node_cluster::settings::agreement::Agreed;
 use node_cluster::settings::logins;
 use node_cluster::settings::managed::LoadedConfig;
@@ -88,12 +88,11 @@ pub struct RunningNode {
 /// The components that are stopped in order at shutdown.
 #[derive(Debug)]
 pub(super) struct Parts {
-    /// Backups, the monitor and the upkeep of local files.
+    /// Backups, the monitor, the read probe, settings changes and the upkeep of local files.
     pub(super) tasks: BackgroundTasks,
     /// `None` without automatic backups.
     pub(super) shipper: Option<Arc<Shipper>>,
     pub(super) admins: AdminServers,
-    pub(super) following: KeepAdopted,
     pub(super) jobs: Jobs,
     pub(super) attaching: KeepAttaching,
     pub(super) gauges: Gauges,
@@ -119,7 +118,6 @@ impl RunningNode {
             shipper,
             mut tasks,
             admins,
-            following,
             jobs,
             attaching,
             gauges,
@@ -128,9 +126,7 @@ impl RunningNode {
             peers,
         } = parts;
         admins.stop().await;
-        self.reads.end().await;
         tasks.shutdown().await;
-        drop(following);
         drop(attaching);
         jobs.stop().await;
         if let Some(shipper) = shipper {

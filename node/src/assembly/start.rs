@@ -296,7 +296,10 @@ impl Startup<'_> {
         if let Some(prefix) = &context.local.settings().gateway_prefix {
             tasks.spawn(administrator.clone().remove_stopped_gateways(prefix.clone()));
         }
-        let following = KeepAdopted::start(Arc::clone(&adopted), Arc::clone(&context.local_status));
+        tasks.spawn(KeepAdopted::new(
+            Arc::clone(&adopted),
+            Arc::clone(&context.local_status),
+        ));
 
         let components = NodeComponents {
             shipper,
@@ -308,7 +311,6 @@ impl Startup<'_> {
             metadata: context.metadata,
             local_status: context.local_status,
             backends: attach.backends,
-            following,
             settings: adopted,
             epochs: data.epochs,
             keys: data.keys,

@@ -10,13 +10,14 @@ use std::time::Duration;
 use node_common::findings::Code;
 use node_config::{ClusterSettings, Problems, SettingChange};
 use node_server::lifecycle::chain;
-use node_storage::jobs::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus, next_tick};
+use node_storage::jobs::{
+    BackgroundTask, LocalNodeStatus, SettingsStatus, SharedSettingsStatus, StepError, next_tick,
+};
 use node_storage::node_report::Drift;
 use node_storage::objects::Access;
 use node_storage::replicas::Backends;
 use raft::Admission;
 use tokio::sync::{Mutex, watch};
-use tokio::task::JoinHandle;
 
 use crate::settings::agreement::{Agreed, Agreement, SettingsError};
 use crate::settings::buckets::{self, BucketsError};
@@ -244,34 +245,47 @@ fn as_drift(change: SettingChange) -> Drift {
     }
 }
 
-/// Keeps applying changes to the cluster settings until dropped.
+/// Polls the cluster settings and applies their changes.
 #[derive(Debug)]
-pub struct KeepAdopted(JoinHandle<()>);
+pub struct KeepAdopted {
+    adopted: Arc<Adopted>,
+    status: Arc<LocalNodeStatus>,
+    last_failure: Option<String>,
+}
 
 impl KeepAdopted {
-    pub fn start(adopted: Arc<Adopted>, status: Arc<LocalNodeStatus>) -> Self {
-        Self(tokio::spawn(async move {
-            let mut told = None;
-            loop {
-                let failed = adopted.follow().await.err().map(|error| chain(&error));
-                // Log each cause once.
-                if let Some(why) = failed.as_ref().filter(|why| told.as_ref() != Some(*why)) {
-                    tracing::error!(error = why, "cannot apply the cluster settings on this node");
-                }
-                let problem = failed
-                    .as_ref()
-                    .map(|why| format!("it cannot apply the cluster settings: {why}"));
-                status.set_problem(Code::SettingsNotApplied, problem);
-                told = failed;
-                next_tick(INTERVAL).await;
-            }
-        }))
+    pub fn new(adopted: Arc<Adopted>, status: Arc<LocalNodeStatus>) -> Self {
+        Self {
+            adopted,
+            status,
+            last_failure: None,
+        }
     }
 }
 
-impl Drop for KeepAdopted {
-    fn drop(&mut self) {
-        self.0.abort();
+impl BackgroundTask for KeepAdopted {
+    const NAME: &'static str = "apply-settings";
+    const STARTS_AT_ONCE: bool = true;
+
+    async fn wait(&mut self) {
+        next_tick(INTERVAL).await;
+    }
+
+    /// A failure has its own log line and status code, so the runner does not count it as a failed job.
+    async fn step(&mut self) -> Result<(), StepError> {
+        let failure = self.adopted.follow().await.err().map(|error| chain(&error));
+        // Log each cause once.
+        if let Some(why) = &failure
+            && failure != self.last_failure
+        {
+            tracing::error!(error = why, "cannot apply the cluster settings on this node");
+        }
+        let problem = failure
+            .as_ref()
+            .map(|why| format!("it cannot apply the cluster settings: {why}"));
+        self.status.set_problem(Code::SettingsNotApplied, problem);
+        self.last_failure = failure;
+        Ok(())
     }
 }
 

@@ -9,7 +9,7 @@ use node_common::findings::Code;
 use node_config::{ClusterSettings, Loader};
 use node_crypto::ClusterSecret;
 use node_identity::grants::Grants;
-use node_storage::jobs::SharedSettingsStatus;
+use node_storage::jobs::{BackgroundTasks, SharedSettingsStatus};
 use node_storage::objects::{Access, Granted};
 use node_storage::testing::{Fate, World, bytes};
 use raft::Admission;
@@ -101,11 +101,15 @@ async fn what_was_revoked_is_revoked_although_a_bucket_cannot_be_made() {
     assert!(!exists(&world, "music"));
 
     // Status reports the failure until a retry succeeds.
-    let following = KeepAdopted::start(Arc::new(adopted), Arc::clone(&world.local_status));
+    let mut tasks = BackgroundTasks::new(Arc::clone(&world.local_status));
+    tasks.spawn(KeepAdopted::new(
+        Arc::new(adopted),
+        Arc::clone(&world.local_status),
+    ));
     world
         .assert_failure_sets("CreateBucket", Code::SettingsNotApplied)
         .await;
-    drop(following);
+    tasks.shutdown().await;
     assert!(exists(&world, "music"));
     world.finish().await;
 }

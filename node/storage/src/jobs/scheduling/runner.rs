@@ -1,4 +1,4 @@
-//! The runner of all background work outside Raft.
+//! The runner of background work outside Raft. `docs/ARCHITECTURE.md#background-work` lists the exceptions.
 //!
 //! It repeats the steps of a [`BackgroundTask`], and reports failures and panics. A [`Job`] runs as such a task, and the
 //! runner also applies leadership, pauses, run requests, recovery holds and per-backend backoff to it.
