@@ -157,11 +157,7 @@ impl AdminService {
 
 /// Refuses a provider that is added without credentials, or loses them.
 fn check_credentials(old: &ClusterSettings, new: &ClusterSettings) -> Result<(), Error> {
-    for backend in new
-        .backends
-        .iter()
-        .filter(|backend| matches!(backend.kind, BackendKind::S3(_)))
-    {
+    for backend in new.backends.iter().filter(|backend| backend.kind.is_provider()) {
         let name = &backend.name;
         let is_in_files =
             old.backends.iter().any(|known| known.name == *name) && old.credentials.source(name).is_none();

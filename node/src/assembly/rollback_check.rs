@@ -14,7 +14,7 @@ use node_cluster::backup::markers::{Location, MarkerKeeper};
 use node_cluster::settings::agreement::Agreement;
 use node_cluster::settings::storage_policy;
 use node_common::findings::{Code, Finding};
-use node_config::{BackendKind, ClusterSettings, Config};
+use node_config::{ClusterSettings, Config};
 use node_server::lifecycle::AssembleError;
 use node_storage::metadata::Metadata;
 use node_storage::replicas::Backends;
@@ -69,7 +69,7 @@ impl RollbackCheck<'_> {
         access.secrets = stored.credentials.clone();
         for settings in &stored.backends {
             let is_in_file = file.backends.iter().any(|other| other.name == settings.name);
-            if !is_in_file || matches!(settings.kind, BackendKind::S3(_)) {
+            if !is_in_file || settings.kind.is_provider() {
                 locations.push(Location {
                     settings: settings.clone(),
                     access: access.clone(),

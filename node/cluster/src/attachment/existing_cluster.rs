@@ -14,7 +14,7 @@ use futures_util::{FutureExt, StreamExt};
 use node_backend::identity::Found;
 use node_backend::meter::Meter;
 use node_backend::{ErrorKind, backoff};
-use node_config::{BackendKind, BackendSettings, Config};
+use node_config::{BackendSettings, Config};
 use node_server::lifecycle::chain;
 use node_storage::replicas::{AttachError, Backends};
 use raft::Witness;
@@ -124,7 +124,7 @@ impl Witness for ExistingClusterCheck {
 async fn check_owner(backend: &BackendSettings, check: &ExistingClusterCheck) -> BackendOwner {
     let name = &backend.name;
     let meter = || Some(check.attached.upgrade()?.usage().account(name) as Arc<dyn Meter>);
-    let is_provider = matches!(backend.kind, BackendKind::S3(_));
+    let is_provider = backend.kind.is_provider();
     let mut failures = 0;
     // A provider outage ends without an operator, so wait for it. A missing disk is reported at once.
     let found = loop {

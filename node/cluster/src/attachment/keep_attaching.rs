@@ -262,7 +262,7 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
         parts
             .backends
             .note_attach_error(&parts.metadata.local(), &settings.name, &error);
-        if matches!(settings.kind, BackendKind::S3(_)) && error.is_persistent() {
+        if settings.kind.is_provider() && error.is_persistent() {
             pause = ExponentialBackoff::new(INTERVAL, LONGEST_INTERVAL)
                 .after(waited)
                 .max(error.retry_after().unwrap_or_default());

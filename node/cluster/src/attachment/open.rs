@@ -66,8 +66,7 @@ impl Attacher<'_> {
         let mut first = None;
         let mut silent = Vec::new();
         for (settings, attempt) in self.try_all(backends).await? {
-            let is_provider =
-                matches!(settings.kind, BackendKind::S3(_)) || self.access.is_remote_disk(settings);
+            let is_provider = settings.kind.is_provider() || self.access.is_remote_disk(settings);
             let Some(attached) = attempt else {
                 tracing::error!(
                     backend = %settings.name,

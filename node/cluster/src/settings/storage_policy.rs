@@ -13,7 +13,7 @@ pub fn storage_policy(settings: &ClusterSettings, own: &raft_types::NodeName) ->
         },
         is_local: backend.node() == Some(own),
         node: backend.node().cloned(),
-        is_provider: matches!(backend.kind, BackendKind::S3(_)),
+        is_provider: backend.kind.is_provider(),
         host: match &backend.kind {
             BackendKind::S3(options) => Some(options.endpoint.host().to_owned()),
             BackendKind::Fs { .. } | BackendKind::Memory | BackendKind::Node { .. } => None,

@@ -36,6 +36,20 @@ pub enum BackendKind {
     },
 }
 
+impl BackendKind {
+    /// Whether this is a storage service outside the cluster, which needs credentials and whose outages end without
+    /// an operator.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_provider(&self) -> bool {
+        // No wildcard, so that a new kind must be classified here.
+        match self {
+            Self::S3(_) => true,
+            Self::Fs { .. } | Self::Memory | Self::Node { .. } => false,
+        }
+    }
+}
+
 /// Which nodes can access the directory of an `fs` backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sharing {
