@@ -13,6 +13,68 @@ use crate::replicas::{BeginError, EpochsError, PlaceError, ReadError, WriteError
 pub(super) use crate::unavailable::unavailable;
 use node_common::names;
 
+/// Why a body was not written. The write path decides on this type, and converts it to the client's [`Error`] last.
+#[derive(Debug)]
+pub(crate) enum WriteRefusal {
+    /// Freeing space may let the write succeed.
+    NoSpace(SpaceRefusal),
+    /// Any other failure, including a spent monthly budget. The write does not wait for space after it.
+    Other(Error),
+}
+
+/// A refusal for lack of space, with the hints that its message will carry. The client gets 507.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SpaceRefusal {
+    pub(super) cause: SpaceCause,
+    /// A backend was full although its usage showed space, so a provider may have a cap below its `quota_bytes`.
+    pub(super) suspects_provider_cap: bool,
+    /// A protected window or a snapshot keeps deleted data.
+    pub(super) has_protected_history: bool,
+}
+
+/// The limit that a write has reached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SpaceCause {
+    /// The `quota_bytes` of the backends.
+    Quota,
+    /// The backends themselves, as opposed to their quotas.
+    BackendsFull,
+    /// The disks of the data directories.
+    MetadataFull,
+}
+
+impl From<Error> for WriteRefusal {
+    fn from(error: Error) -> Self {
+        Self::Other(error)
+    }
+}
+
+impl From<WriteRefusal> for Error {
+    fn from(refusal: WriteRefusal) -> Self {
+        match refusal {
+            WriteRefusal::NoSpace(refusal) => refusal.into(),
+            WriteRefusal::Other(error) => error,
+        }
+    }
+}
+
+impl From<SpaceRefusal> for Error {
+    fn from(refusal: SpaceRefusal) -> Self {
+        let mut message = String::from(match refusal.cause {
+            SpaceCause::Quota => BACKEND_QUOTA,
+            SpaceCause::BackendsFull => BACKENDS_FULL,
+            SpaceCause::MetadataFull => METADATA_FULL,
+        });
+        if refusal.suspects_provider_cap {
+            message.push_str(PROVIDER_CAP_HINT);
+        }
+        if refusal.has_protected_history {
+            message.push_str(PROTECTED_HISTORY_HINT);
+        }
+        limit_reached(&message)
+    }
+}
+
 /// The local state could not be read.
 pub(crate) fn state_fault(fault: Fault) -> Error {
     if let Fault::Storage(storage) = &fault
@@ -57,18 +119,18 @@ pub(crate) fn keys_failed(bucket: BucketId, error: &KeysError) -> Error {
 }
 
 /// A body has nowhere to go.
-pub(crate) fn place_failed(error: PlaceError) -> Error {
+pub(crate) fn place_failed(error: PlaceError) -> WriteRefusal {
     match error {
-        PlaceError::Fault(fault) => state_fault(fault),
-        PlaceError::TooLarge => Error::refused(ErrorCode::EntityTooLarge, TOO_LARGE),
-        PlaceError::NoCapacity { .. } => no_space(&error, BACKEND_QUOTA),
-        PlaceError::DisksFull => no_space(&error, BACKENDS_FULL),
-        PlaceError::MetadataFull => no_space(&error, METADATA_FULL),
-        PlaceError::AvailableFull => available_backends_full(),
-        PlaceError::OverBudget => over_budget("PutObject", "write", limit_reached(BUDGET_SPENT)),
+        PlaceError::Fault(fault) => state_fault(fault).into(),
+        PlaceError::TooLarge => Error::refused(ErrorCode::EntityTooLarge, TOO_LARGE).into(),
+        PlaceError::NoCapacity { .. } => no_space(&error, SpaceCause::Quota),
+        PlaceError::DisksFull => no_space(&error, SpaceCause::BackendsFull),
+        PlaceError::MetadataFull => no_space(&error, SpaceCause::MetadataFull),
+        PlaceError::AvailableFull => available_backends_full().into(),
+        PlaceError::OverBudget => over_budget("PutObject", "write", limit_reached(BUDGET_SPENT)).into(),
         PlaceError::TooFew { .. } | PlaceError::TooNarrow => {
             tracing::warn!(%error, "write rejected");
-            unavailable()
+            unavailable().into()
         }
     }
 }
@@ -85,40 +147,15 @@ const BUDGET_SPENT: &str = "The backends' monthly budget does not cover this wri
 const BACKENDS_FULL: &str = "The disks that store objects are full. Delete objects, or add storage.";
 const METADATA_FULL: &str =
     "The disks that store the metadata are full. Delete objects, or free space on the nodes.";
+const PROVIDER_CAP_HINT: &str =
+    " If a provider has reached its storage cap, lower its quota_bytes below that cap.";
+/// Does not name the bucket, which may be another tenant's.
+const PROTECTED_HISTORY_HINT: &str =
+    " Protected history or snapshots keep deleted data; `holdfast admin status` names them.";
 
 /// 507 with the cause in its message.
 pub(super) fn limit_reached(message: &str) -> Error {
     Error::refused(ErrorCode::QuotaExceeded, message)
-}
-
-/// Whether a write was refused because backends or data directories are full.
-pub(super) fn is_full(error: &Error) -> bool {
-    let messages = [BACKEND_QUOTA, BACKENDS_FULL, METADATA_FULL];
-    matches!(error, Error::Refused(refusal) if messages.contains(&refusal.message.as_str()))
-}
-
-/// Whether the backends themselves are full, as opposed to their quotas.
-pub(super) fn are_backends_full(error: &Error) -> bool {
-    matches!(error, Error::Refused(refusal) if refusal.message == BACKENDS_FULL)
-}
-
-pub(super) fn with_provider_cap(mut error: Error) -> Error {
-    if let Error::Refused(refusal) = &mut error {
-        refusal
-            .message
-            .push_str(" If a provider has reached its storage cap, lower its quota_bytes below that cap.");
-    }
-    error
-}
-
-/// Adds the cause without the bucket, which may be another tenant's.
-pub(super) fn with_protected_history(mut error: Error) -> Error {
-    if let Error::Refused(refusal) = &mut error {
-        refusal.message.push_str(
-            " Protected history or snapshots keep deleted data; `holdfast admin status` names them.",
-        );
-    }
-    error
 }
 
 pub(super) fn freeing_space() -> Error {
@@ -133,43 +170,47 @@ pub(super) fn available_backends_full() -> Error {
     Error::refused(ErrorCode::ServiceUnavailable, message)
 }
 
-fn no_space(error: &dyn std::error::Error, message: &str) -> Error {
+fn no_space(error: &dyn std::error::Error, cause: SpaceCause) -> WriteRefusal {
     metrics::counter!(names::EARLY_REJECTIONS).increment(1);
     tracing::info!(%error, "write rejected");
-    limit_reached(message)
+    WriteRefusal::NoSpace(SpaceRefusal {
+        cause,
+        suspects_provider_cap: false,
+        has_protected_history: false,
+    })
 }
 
 /// A body was not written.
-pub(crate) fn write_failed(error: WriteError) -> Error {
+pub(crate) fn write_failed(error: WriteError) -> WriteRefusal {
     match error {
-        WriteError::Body(error) => Error::Body(error),
+        WriteError::Body(error) => Error::Body(error).into(),
         WriteError::Begin(BeginError::Epoch(EpochsError::NoCapacity { .. })) => {
-            no_space(&error, BACKEND_QUOTA)
+            no_space(&error, SpaceCause::Quota)
         }
         WriteError::Begin(error) => {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
                 "failed to start a write attempt"
             );
-            unavailable()
+            unavailable().into()
         }
         WriteError::Backends {
             source: Some(cause), ..
-        } if cause.is_over_budget() => over_budget("PutObject", "write", limit_reached(BUDGET_SPENT)),
-        WriteError::Full(cause) => no_space(&cause, BACKENDS_FULL),
+        } if cause.is_over_budget() => over_budget("PutObject", "write", limit_reached(BUDGET_SPENT)).into(),
+        WriteError::Full(cause) => no_space(&cause, SpaceCause::BackendsFull),
         WriteError::Backends { .. } | WriteError::Key(_) => {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
                 "a body could not be stored"
             );
-            unavailable()
+            unavailable().into()
         }
         WriteError::NoEntropy(_) | WriteError::Internal { .. } => {
             tracing::error!(
                 error = &error as &dyn std::error::Error,
                 "a body could not be stored"
             );
-            Error::Internal
+            Error::Internal.into()
         }
     }
 }
@@ -289,5 +330,31 @@ fn failed_condition(conditions: &WriteConditions) -> Condition {
         Condition::IfMatch
     } else {
         Condition::IfNoneMatch
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn space_refusal_names_its_cause_before_its_hints() {
+        let WriteRefusal::NoSpace(mut refusal) = place_failed(PlaceError::DisksFull) else {
+            panic!("full disks must be a refusal for lack of space");
+        };
+        assert_eq!(Error::from(refusal), limit_reached(BACKENDS_FULL));
+
+        refusal.suspects_provider_cap = true;
+        refusal.has_protected_history = true;
+        let message = format!("{BACKENDS_FULL}{PROVIDER_CAP_HINT}{PROTECTED_HISTORY_HINT}");
+        assert_eq!(Error::from(refusal), limit_reached(&message));
+    }
+
+    #[test]
+    fn spent_budget_is_not_a_lack_of_space() {
+        let WriteRefusal::Other(error) = place_failed(PlaceError::OverBudget) else {
+            panic!("a write must not wait for space because of its budget");
+        };
+        assert_eq!(error, limit_reached(BUDGET_SPENT));
     }
 }

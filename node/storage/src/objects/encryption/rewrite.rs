@@ -269,7 +269,7 @@ impl Gateway {
             source_memory: source_memory(body.length()) + extra_memory,
         };
         let written = self.write_body(&USER.into(), &facts, body, route, None).await;
-        let (body, _) = written.map_err(|error| match error {
+        let (body, _) = written.map_err(|refusal| match Error::from(refusal) {
             Error::Unavailable { .. } => NO_BACKENDS,
             Error::Refused(refusal) if refusal.code == api_s3::s3::ErrorCode::QuotaExceeded => NO_BACKENDS,
             Error::SlowDown { .. } => RewriteError::Wait("clients hold all of server.body_memory"),

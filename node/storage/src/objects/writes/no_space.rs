@@ -20,8 +20,7 @@ use super::outlook::{FreeSpace, Outlook};
 use super::put::BodyOf;
 use crate::node_report::SpaceDemand;
 use crate::objects::errors::{
-    are_backends_full, available_backends_full, freeing_space, is_full, place_failed, state_fault,
-    with_protected_history, with_provider_cap,
+    SpaceCause, SpaceRefusal, WriteRefusal, available_backends_full, freeing_space, place_failed, state_fault,
 };
 use crate::objects::gateway::Gateway;
 use crate::replicas::{Route, Waiter, WrittenBody};
@@ -88,12 +87,12 @@ impl ClientWrite<'_> {
                 demands.count_received(self.of.bucket, self.length);
                 Ok(stored)
             }
-            Err(refusal) if may_wait && is_full(&refusal) => {
+            Err(WriteRefusal::NoSpace(refusal)) if may_wait => {
                 let demand = space.after_refusal(refusal, space.applied()).await?;
                 Box::pin(self.prepare_retry(remainder, Some(demand))).await?;
                 Err(freeing_space())
             }
-            Err(error) => Err(error),
+            Err(refusal) => Err(refusal.into()),
         }
     }
 
@@ -119,8 +118,9 @@ impl ClientWrite<'_> {
             let route = space.wait(&waiter, deadline).await?;
             let attempt = self.attempt(body.clone(), route, Some(Arc::clone(&memory)), Some(waiter.fence));
             let refusal = match attempt.await {
-                Err(error) if is_full(&error) => error,
-                outcome => return outcome,
+                Ok(stored) => return Ok(stored),
+                Err(WriteRefusal::NoSpace(refusal)) => refusal,
+                Err(WriteRefusal::Other(error)) => return Err(error),
             };
             waiter.demand(space.after_refusal(refusal, waiter.fence).await?);
             if Instant::now() >= deadline {
@@ -153,7 +153,7 @@ impl ClientWrite<'_> {
         mut route: Route,
         memory: Option<Arc<Taken>>,
         fence: Option<u64>,
-    ) -> Result<Stored, Error> {
+    ) -> Result<Stored, WriteRefusal> {
         route.check().map_err(place_failed)?;
         let headroom = route.lack_of_headroom(self.of.bucket, 1);
         let possible = route.possible_replicas();
@@ -163,7 +163,9 @@ impl ClientWrite<'_> {
         }
         let is_last_resort = route.lacks_only_space() && route.first_choice().is_empty();
         let stored = match Box::pin(self.gateway.write_body(self.user, &self.of, body, route, memory)).await {
-            Err(Error::Unavailable { .. }) if is_last_resort => return Err(available_backends_full()),
+            Err(WriteRefusal::Other(Error::Unavailable { .. })) if is_last_resort => {
+                return Err(available_backends_full().into());
+            }
             outcome => outcome?,
         };
         if let Some(mut demand) = headroom.filter(|_| self.length > 0) {
@@ -292,7 +294,7 @@ impl WantedSpace<'_> {
     }
 
     /// Returns the demand with which another attempt may succeed, or else the refusal with its cause.
-    async fn after_refusal(&self, mut refusal: Error, fence: u64) -> Result<SpaceDemand, Error> {
+    async fn after_refusal(&self, mut refusal: SpaceRefusal, fence: u64) -> Result<SpaceDemand, Error> {
         let route = self.draft()?;
         if let Some(demand) = self.prospect(&route, fence, FreeSpace::Settled).await? {
             return Ok(demand);
@@ -305,8 +307,8 @@ impl WantedSpace<'_> {
             .backends
             .iter()
             .any(|listed| listed.is_provider);
-        let free = if has_provider && route.has_space() && are_backends_full(&refusal) {
-            refusal = with_provider_cap(refusal);
+        let free = if has_provider && route.has_space() && refusal.cause == SpaceCause::BackendsFull {
+            refusal.suspects_provider_cap = true;
             FreeSpace::Capped
         } else {
             FreeSpace::Exhausted
@@ -314,7 +316,7 @@ impl WantedSpace<'_> {
         let bucket = self.bucket;
         let lack = route.lack(bucket);
         let Some(mut demand) = lack.or_else(|| route.lack_of_headroom(bucket, CONCURRENT_WRITES)) else {
-            return Err(refusal);
+            return Err(refusal.into());
         };
         demand.bytes = route.stored_bytes();
         let outlook = self.outlook(demand.clone(), fence, free).await?;
@@ -322,12 +324,13 @@ impl WantedSpace<'_> {
             return Ok(demand);
         }
         if !outlook.has_protected_history {
-            return Err(refusal);
+            return Err(refusal.into());
         }
         // This evicts nothing, and lets status name the bucket.
         demand.is_unsent = true;
         self.gateway.parts.backends.demands.record(demand, fence);
-        Err(with_protected_history(refusal))
+        refusal.has_protected_history = true;
+        Err(refusal.into())
     }
 
     async fn outlook(&self, demand: SpaceDemand, fence: u64, free: FreeSpace) -> Result<Outlook, Error> {
@@ -339,7 +342,8 @@ impl WantedSpace<'_> {
     fn draft(&self) -> Result<Route, Error> {
         let parts = &self.gateway.parts;
         let tables = parts.metadata.local();
-        Route::draft(&parts.backends, &tables, self.name, self.class, self.length).map_err(place_failed)
+        let draft = Route::draft(&parts.backends, &tables, self.name, self.class, self.length);
+        draft.map_err(|error| place_failed(error).into())
     }
 
     fn applied(&self) -> u64 {

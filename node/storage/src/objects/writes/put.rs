@@ -26,7 +26,7 @@ use crate::objects::bucket::buckets::writer;
 use crate::objects::bucket::feed;
 use crate::objects::encryption::customer_key::{self, Layered};
 use crate::objects::errors::{
-    execute_failed, place_failed, rejected, state_fault, unavailable, unexpected, write_failed,
+    WriteRefusal, execute_failed, place_failed, rejected, state_fault, unavailable, unexpected, write_failed,
 };
 use crate::objects::gateway::Gateway;
 use crate::objects::permissions::access::UsableBucket;
@@ -293,7 +293,7 @@ impl Gateway {
         body: B,
         mut route: Route,
         prepaid: Option<Arc<Taken>>,
-    ) -> Result<(WrittenBody, Encryption), Error> {
+    ) -> Result<(WrittenBody, Encryption), WriteRefusal> {
         let encryption = self.body_encryption(of).await?;
         let shown = match &encryption {
             node_crypto::Encryption::Enabled(_) => Encryption::ServerManaged,
@@ -323,7 +323,7 @@ impl Gateway {
             // The attempts belong to epochs that are now fenced and may be swept at any time, so the write must stop.
             () = session.sealed() => {
                 tracing::warn!("write aborted: this node's session is fenced");
-                return Err(unavailable());
+                return Err(unavailable().into());
             }
             written = self.parts.writer.write(facts, body, &encryption, route, memory) => written,
         };
@@ -357,7 +357,8 @@ impl Gateway {
         class: StorageClass,
         length: u64,
     ) -> Result<Route, Error> {
-        Route::draft(&self.parts.backends, tables, &bucket.record.name, class, length).map_err(place_failed)
+        let draft = Route::draft(&self.parts.backends, tables, &bucket.record.name, class, length);
+        draft.map_err(|error| place_failed(error).into())
     }
 
     pub(in crate::objects) fn check_size(&self, size: u64) -> Result<(), Error> {
