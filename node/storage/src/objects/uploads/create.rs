@@ -12,7 +12,7 @@ use crate::objects::gateway::Gateway;
 use crate::objects::permissions::access::UsableBucket;
 use crate::objects::translate;
 use crate::objects::writes::attributes::check_algorithm;
-use crate::objects::writes::no_space::WantedSpace;
+use crate::objects::writes::wait_for_space::WantedSpace;
 
 impl Gateway {
     pub(in crate::objects) async fn do_create_upload(

@@ -16,8 +16,8 @@ use crate::objects::gateway::Gateway;
 use crate::objects::translate;
 use crate::objects::writes::attributes::check_algorithm;
 use crate::objects::writes::footer::WriteFacts;
-use crate::objects::writes::no_space::ClientWrite;
 use crate::objects::writes::put::BodyOf;
+use crate::objects::writes::store::ClientWrite;
 use crate::replicas::WrittenBody;
 
 impl Gateway {

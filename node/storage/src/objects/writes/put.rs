@@ -18,8 +18,8 @@ use raft_types::{BucketId, Committed, ETag as StateETag, ObjectKey, PrincipalNam
 use super::attributes::check_algorithm;
 use super::compress::FramedBody;
 use super::footer::WriteFacts;
-use super::no_space::ClientWrite;
 use super::storage_class::ChosenClass;
+use super::store::ClientWrite;
 use super::write_memory;
 use crate::metadata::RequestView;
 use crate::objects::bucket::buckets::writer;

@@ -1,12 +1,41 @@
-//! Writes a client's body, and lets it wait while the leader frees space (ADR 67).
+//! Lets a write wait while the leader frees space, because clients do not retry a 507 (ADR 67).
 //!
-//! A demand is raised only once the body has arrived, because a declared length alone must not cost history. A waiting
-//! write holds no view, claim or attempt, since those would keep space from being freed.
+//! A write asks for space with a *demand*, which its node reports to the leader. The leader then collects garbage early
+//! and evicts history. The demand's *fence* is the log index at which it arose: no version removed later is evicted for
+//! it. The node estimates from its own state what the leader can free (the [`Outlook`]), and a demand that would help is
+//! a *prospect*. *Headroom* is the free space that is kept ahead of the next writes.
+//!
+//! # States
+//!
+//! A write that lacks headroom or space for its metadata takes one of these paths ([`ClientWrite::choose_mode`]):
+//!
+//! | Mode | Condition | Steps |
+//! |---|---|---|
+//! | `Buffer` | The body fits in memory, and it has space or a prospect. | Receive, wait, attempt. After a refusal: pause, wait, attempt again. |
+//! | `Discard` | It does not fit in memory, and has a prospect but too little space. | Receive and discard, wait, respond 503 `SlowDown`. |
+//! | `Stream` | Otherwise. | Attempt at once. After a refusal: continue like `Discard` if another try may succeed. |
+//!
+//! A wait drafts a new route every [`POLL`]. It ends when the route lacks nothing, when no prospect is left, or after
+//! [`LONGEST_WAIT`]. CreateMultipartUpload has no body, and only waits ([`WantedSpace::admit`]).
+//!
+//! # Invariants
+//!
+//! - A demand that can evict history is raised only once the body has arrived and is verified, so a declared length alone
+//!   costs no history. A copy need not read its source for that.
+//! - A waiting write holds no view, quota claim or attempt, since those would keep space from being freed.
+//!
+//! # Failures
+//!
+//! - The deadline passes: a buffered body is written if the policy accepts the replicas that fit. Otherwise the client
+//!   gets 503 `SlowDown`.
+//! - Too little can be freed: the write goes on with the route as it is, which gives fewer replicas or a refusal. The 507
+//!   mentions a provider's cap or protected history if one of them may be the cause ([`WantedSpace::after_refusal`]).
+//! - The request is dropped: its [`Waiter`] withdraws the demand.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_s3::port::{Encryption, Error, VerifiedBody};
+use api_s3::port::{Error, VerifiedBody};
 use node_backend::Taken;
 use raft_time::ExponentialBackoff;
 use raft_trace::timings::{Cause, wait_for};
@@ -15,12 +44,12 @@ use raft_types::{BackendId, BucketId, BucketName};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::buffered::BufferedBody;
-use super::lent::{Remainder, lend};
+use super::lent::Remainder;
 use super::outlook::{FreeSpace, Outlook};
-use super::put::BodyOf;
+use super::store::{ClientWrite, Stored, WriteMode};
 use crate::node_report::SpaceDemand;
 use crate::objects::errors::{
-    SpaceCause, SpaceRefusal, WriteRefusal, available_backends_full, freeing_space, place_failed, state_fault,
+    SpaceCause, SpaceRefusal, WriteRefusal, freeing_space, place_failed, state_fault,
 };
 use crate::objects::gateway::Gateway;
 use crate::replicas::{Route, Waiter, WrittenBody};
@@ -29,6 +58,7 @@ use crate::replicas::{Route, Waiter, WrittenBody};
 const LONGEST_WAIT: Duration = Duration::from_secs(45);
 const LARGEST_BUFFER: u64 = 16 << 20;
 const POLL: Duration = Duration::from_millis(100);
+/// How often a waiting write computes its outlook, which reads many rows.
 const OUTLOOK_LASTS: Duration = Duration::from_secs(1);
 /// How long a write waits with no other prospect than [`FreeSpace::Unsettled`].
 const SETTLES_WITHIN: Duration = Duration::from_secs(6);
@@ -39,61 +69,53 @@ const PLANNED_WITHIN: Duration = Duration::from_secs(3);
 /// A backend that seems to have space for more bodies than this was not filled by concurrent writes.
 const CONCURRENT_WRITES: u64 = 32;
 
-type Stored = (WrittenBody, Encryption);
+/// What a route lacked before its body was written.
+pub(super) struct MissingHeadroom {
+    demand: SpaceDemand,
+    /// The number of replicas that the body would get if every backend that is up had space.
+    possible_replicas: usize,
+    replica_bytes: u64,
+}
 
-/// A PUT, an uploaded part or a copy.
-pub(in crate::objects) struct ClientWrite<'a> {
-    pub(in crate::objects) gateway: &'a Gateway,
-    pub(in crate::objects) user: &'a Arc<str>,
-    pub(in crate::objects) of: BodyOf<'a>,
-    pub(in crate::objects) length: u64,
-    pub(in crate::objects) class: StorageClass,
-    /// The backends of a part's upload.
-    pub(in crate::objects) pinned: Option<&'a [BackendId]>,
+impl MissingHeadroom {
+    /// `None` if the write leaves enough headroom.
+    pub(super) fn of(route: &Route, bucket: BucketId) -> Option<Self> {
+        Some(Self {
+            demand: route.lack_of_headroom(bucket, 1)?,
+            possible_replicas: route.possible_replicas(),
+            replica_bytes: route.stored_bytes(),
+        })
+    }
 }
 
 impl ClientWrite<'_> {
-    /// Takes a [draft](Route::draft) of the route.
-    pub(in crate::objects) async fn store(
-        &self,
-        body: impl VerifiedBody,
-        route: Route,
-    ) -> Result<Stored, Error> {
+    /// Decides how to handle the body, without reading it or raising a demand.
+    pub(super) async fn choose_mode(&self, route: &Route) -> Result<WriteMode, Error> {
+        // Waiting is futile unless the jobs that free space run. Some clients write empty directory markers while they
+        // delete, so those cost history only to avoid a refusal.
         let demands = &self.gateway.parts.backends.demands;
-        let space = self.space();
-        // Some clients write empty directory markers while they delete, so those cost history only to avoid a refusal.
         let may_wait = demands.are_served() && (self.length > 0 || !route.has_space());
         let is_tight = route.is_metadata_full || route.lack_of_headroom(self.of.bucket, 1).is_some();
-        if may_wait && is_tight {
-            let must_wait = space
-                .prospect(&route, space.applied(), FreeSpace::Unsettled)
-                .await?
-                .is_some();
-            let can_succeed = must_wait || route.lack(self.of.bucket).is_none();
-            if can_succeed && let Some(memory) = self.buffer_memory(&route) {
-                let body = Box::pin(BufferedBody::receive(body)).await.map_err(Error::Body)?;
-                return Box::pin(self.store_buffered(body, Arc::new(memory))).await;
-            }
-            if must_wait && !route.has_space() {
-                let (body, remainder) = lend(body);
-                drop(body);
-                Box::pin(self.prepare_retry(remainder, None)).await?;
-                return Err(freeing_space());
-            }
+        if !may_wait || !is_tight {
+            return Ok(WriteMode::Stream { may_wait });
         }
-        let (body, remainder) = lend(body);
-        match self.attempt(body, route, None, None).await {
-            Ok(stored) => {
-                demands.count_received(self.of.bucket, self.length);
-                Ok(stored)
-            }
-            Err(WriteRefusal::NoSpace(refusal)) if may_wait => {
-                let demand = space.after_refusal(refusal, space.applied()).await?;
-                Box::pin(self.prepare_retry(remainder, Some(demand))).await?;
-                Err(freeing_space())
-            }
-            Err(refusal) => Err(refusal.into()),
+
+        // Buffer even a body that seems to fit: concurrent writes may take its space, and it can then be sent again.
+        let space = self.space();
+        let must_wait = space
+            .prospect(route, space.applied(), FreeSpace::Unsettled)
+            .await?
+            .is_some();
+        let can_succeed = must_wait || route.lack(self.of.bucket).is_none();
+        if can_succeed && let Some(memory) = self.buffer_memory(route) {
+            return Ok(WriteMode::Buffer(memory));
         }
+
+        // Without a buffer, storing fewer replicas now is better than a retry, if the policy accepts them.
+        if must_wait && !route.has_space() {
+            return Ok(WriteMode::Discard);
+        }
+        Ok(WriteMode::Stream { may_wait })
     }
 
     /// The memory to buffer the body and then to write it. Waiting writes leave half of the budget to other requests.
@@ -109,7 +131,12 @@ impl ClientWrite<'_> {
             .take_spare(self.user, self.length + writing + replay + self.of.source_memory)
     }
 
-    async fn store_buffered(&self, body: BufferedBody, memory: Arc<Taken>) -> Result<Stored, Error> {
+    /// Waits for space and writes the body, again after each refusal for which another try may succeed.
+    pub(super) async fn store_buffered(
+        &self,
+        body: BufferedBody,
+        memory: Arc<Taken>,
+    ) -> Result<Stored, Error> {
         let space = self.space();
         let waiter = space.arrive();
         let deadline = Instant::now() + LONGEST_WAIT;
@@ -122,6 +149,8 @@ impl ClientWrite<'_> {
                 Err(WriteRefusal::NoSpace(refusal)) => refusal,
                 Err(WriteRefusal::Other(error)) => return Err(error),
             };
+
+            // Demand the space that the attempt lacked, and back off.
             waiter.demand(space.after_refusal(refusal, waiter.fence).await?);
             if Instant::now() >= deadline {
                 return Err(freeing_space());
@@ -133,7 +162,7 @@ impl ClientWrite<'_> {
     }
 
     /// Waits for space for a body that cannot be kept. The source of a copy is not read: its bytes are known to exist.
-    async fn prepare_retry(
+    pub(super) async fn prepare_retry(
         &self,
         body: Remainder<impl VerifiedBody>,
         refused: Option<SpaceDemand>,
@@ -146,44 +175,24 @@ impl ClientWrite<'_> {
         self.space().route(refused).await.map(drop)
     }
 
-    /// Writes the body. On nearly full backends, it then demands headroom, and space for the replicas that it lacks.
-    async fn attempt(
-        &self,
-        body: impl VerifiedBody,
-        mut route: Route,
-        memory: Option<Arc<Taken>>,
-        fence: Option<u64>,
-    ) -> Result<Stored, WriteRefusal> {
-        route.check().map_err(place_failed)?;
-        let headroom = route.lack_of_headroom(self.of.bucket, 1);
-        let possible = route.possible_replicas();
-        let bytes = route.stored_bytes();
-        if let Some(pinned) = self.pinned {
-            route = route.pinned_to(pinned);
+    /// Demands headroom after `body` was written, and space for the replicas that it lacks, which repair will add.
+    pub(super) fn demand_headroom(&self, headroom: MissingHeadroom, body: &WrittenBody, fence: Option<u64>) {
+        let demands = &self.gateway.parts.backends.demands;
+        let fence = fence.unwrap_or_else(|| self.space().applied());
+        let mut demand = headroom.demand;
+        demands.record(demand.clone(), fence);
+
+        let holders = holders(body);
+        let missing = headroom.possible_replicas.saturating_sub(holders.len());
+        demand.backends.retain(|id| !holders.contains(&BackendId(*id)));
+        demand.missing = missing.min(demand.backends.len()) as u32;
+        demand.bytes = headroom.replica_bytes;
+        if demand.missing > 0 {
+            demands.record(demand, fence);
         }
-        let is_last_resort = route.lacks_only_space() && route.first_choice().is_empty();
-        let stored = match Box::pin(self.gateway.write_body(self.user, &self.of, body, route, memory)).await {
-            Err(WriteRefusal::Other(Error::Unavailable { .. })) if is_last_resort => {
-                return Err(available_backends_full().into());
-            }
-            outcome => outcome?,
-        };
-        if let Some(mut demand) = headroom.filter(|_| self.length > 0) {
-            let demands = &self.gateway.parts.backends.demands;
-            let fence = fence.unwrap_or_else(|| self.space().applied());
-            demands.record(demand.clone(), fence);
-            let holders = holders(&stored.0);
-            demand.backends.retain(|id| !holders.contains(&BackendId(*id)));
-            demand.missing = possible.saturating_sub(holders.len()).min(demand.backends.len()) as u32;
-            demand.bytes = bytes;
-            if demand.missing > 0 {
-                demands.record(demand, fence);
-            }
-        }
-        Ok(stored)
     }
 
-    fn space(&self) -> WantedSpace<'_> {
+    pub(super) fn space(&self) -> WantedSpace<'_> {
         WantedSpace {
             gateway: self.gateway,
             bucket: self.of.bucket,
@@ -214,7 +223,7 @@ impl WantedSpace<'_> {
     }
 
     /// Demands the space, waits for it, and returns a checked route.
-    /// The demand of a write that a backend has `refused` is raised even if the figures show space.
+    /// The demand of a write that a backend has `refused` is raised even if the reported usage shows space.
     async fn route(&self, refused: Option<SpaceDemand>) -> Result<Route, Error> {
         let _timer = wait_for(Cause::Space);
         let waiter = self.arrive();
@@ -228,6 +237,7 @@ impl WantedSpace<'_> {
         Ok(route)
     }
 
+    /// Counts the body as received, and returns the waiter for its demands, which are fenced at the applied index.
     fn arrive(&self) -> Waiter<'_> {
         let demands = &self.gateway.parts.backends.demands;
         demands.count_received(self.bucket, self.length);
@@ -239,6 +249,7 @@ impl WantedSpace<'_> {
         let mut next_outlook = Instant::now();
         let mut settled_at = Instant::now() + SETTLES_WITHIN;
         loop {
+            // Stop if the space is there, or the time is up.
             let route = self.draft()?;
             let now = Instant::now();
             if route.lack(self.bucket).is_none() {
@@ -251,6 +262,9 @@ impl WantedSpace<'_> {
                     Err(freeing_space())
                 };
             }
+
+            // Renew the demand while there is a prospect. One that relies on space appearing by itself counts only for
+            // `SETTLES_WITHIN` after the start of the wait, or after the last prospect that did not.
             if now >= next_outlook {
                 next_outlook = now + OUTLOOK_LASTS;
                 let mut prospect = self.prospect(&route, waiter.fence, FreeSpace::Settled).await?;
@@ -288,17 +302,25 @@ impl WantedSpace<'_> {
             }
             return Ok(outlook.frees_metadata.then_some(demand));
         }
+        // Demand space only on the backends where enough can be freed.
         demand.backends = outlook.backends.iter().map(|backend| backend.0).collect();
         demand.missing = demand.missing.min(demand.backends.len() as u32);
         Ok(route.gains_from(&outlook.backends).then_some(demand))
     }
 
     /// Returns the demand with which another attempt may succeed, or else the refusal with its cause.
-    async fn after_refusal(&self, mut refusal: SpaceRefusal, fence: u64) -> Result<SpaceDemand, Error> {
+    pub(super) async fn after_refusal(
+        &self,
+        mut refusal: SpaceRefusal,
+        fence: u64,
+    ) -> Result<SpaceDemand, Error> {
+        // A new route may show the lack by now.
         let route = self.draft()?;
         if let Some(demand) = self.prospect(&route, fence, FreeSpace::Settled).await? {
             return Ok(demand);
         }
+
+        // Otherwise trust the refusal over the reported usage, and treat the backends as full.
         let has_provider = self
             .gateway
             .parts
@@ -313,6 +335,8 @@ impl WantedSpace<'_> {
         } else {
             FreeSpace::Exhausted
         };
+
+        // If the route seems to have space, concurrent writes may have taken it. Try again if some can be freed.
         let bucket = self.bucket;
         let lack = route.lack(bucket);
         let Some(mut demand) = lack.or_else(|| route.lack_of_headroom(bucket, CONCURRENT_WRITES)) else {
@@ -323,6 +347,8 @@ impl WantedSpace<'_> {
         if route.has_space() && !outlook.backends.is_empty() {
             return Ok(demand);
         }
+
+        // The refusal is final. Name protected history if there is any.
         if !outlook.has_protected_history {
             return Err(refusal.into());
         }
@@ -339,6 +365,7 @@ impl WantedSpace<'_> {
         outlook.await.map_err(|_| Error::Internal)?.map_err(state_fault)
     }
 
+    /// An unchecked route from this node's current state.
     fn draft(&self) -> Result<Route, Error> {
         let parts = &self.gateway.parts;
         let tables = parts.metadata.local();
@@ -346,7 +373,8 @@ impl WantedSpace<'_> {
         draft.map_err(|error| place_failed(error).into())
     }
 
-    fn applied(&self) -> u64 {
+    /// The fence for a demand that arises now.
+    pub(super) fn applied(&self) -> u64 {
         self.gateway.parts.metadata.local().applied_index()
     }
 }
