@@ -1,4 +1,6 @@
-//! CompleteMultipartUpload, and its retries.
+//! CompleteMultipartUpload: accept the list of parts, commit the version. The parts are stored already.
+//!
+//! A retry of a completed request gets the recorded result, and commits nothing.
 
 use api_s3::documents::Permission;
 use api_s3::port::{Caller, CompleteUpload, CompletedObject, Encryption, Error, ObjectChecksum, UploadRef};
@@ -16,30 +18,41 @@ use crate::objects::encryption::{kms, sealed};
 use crate::objects::errors::{execute_failed, rejected, state_fault, unexpected};
 use crate::objects::gateway::Gateway;
 use crate::objects::permissions::access::UsableBucket;
+use crate::objects::sites::standby;
 use crate::objects::translate;
 use crate::objects::writes::put::decide_early;
 use crate::replicas::commit;
 
-/// What the state says to a Complete.
+/// A CompleteMultipartUpload. It owns its fields, because its query runs on another thread.
+struct CompleteRequest {
+    gateway: Gateway,
+    caller: Caller,
+    request: CompleteUpload,
+}
+
+/// The result of the checks that precede the commit.
 #[expect(clippy::large_enum_variant, reason = "the large variant is the usual one")]
 enum AcceptedComplete {
-    /// The list fits.
+    /// The upload is open, and the list matches its parts.
     Now {
         bucket: UsableBucket,
         target: UploadTarget,
         listed: Listed,
     },
-    /// It has happened already.
+    /// An earlier request has completed the upload, with this result.
     Before(CompletedObject),
 }
 
 impl Gateway {
+    /// Turns the listed parts of an upload into a version.
     pub(in crate::objects) async fn do_complete_upload(
         &self,
         view: RequestView,
         caller: Caller,
         request: CompleteUpload,
     ) -> Result<CompletedObject, Error> {
+        // During a transfer, first import the object that this write replaces, if conditions or versioning need it.
+        // Only an authorized request may cause an import.
         let bucket = self
             .authorized(
                 &view,
@@ -52,12 +65,15 @@ impl Gateway {
             .bucket;
         self.prepare_write(&view, &bucket, &request.upload.key, &request.conditions)
             .await?;
-        // The list may name ten thousand parts.
-        let ((_, caller, request), accepted) = view
-            .query_on_disk(
-                (self.clone(), caller, request),
-                |view, (gateway, caller, request)| gateway.accept_complete(view, caller, request),
-            )
+
+        // Accept or refuse the list. It may name ten thousand parts, so the query runs on a thread that may block.
+        let complete = CompleteRequest {
+            gateway: self.clone(),
+            caller,
+            request,
+        };
+        let (complete, accepted) = view
+            .query_on_disk(complete, |view, complete| complete.accept(view))
             .await?;
         drop(view);
         let (bucket, target, listed) = match accepted {
@@ -68,29 +84,17 @@ impl Gateway {
             } => (bucket, target, listed),
             AcceptedComplete::Before(completed) => return Ok(completed),
         };
+
+        // Commit. One command checks the conditions and the listed parts again and adds the version.
         let upload = target.upload;
         let size = listed.size;
-        let command = Command::CompleteUpload(Box::new(commands::CompleteUpload {
-            target,
-            listed: listed.bits,
-            digest: listed.digest,
-            size: listed.size,
-            etag: listed.etag,
-            checksums: listed
-                .checksum
-                .iter()
-                .map(|c| translate::checksum(&c.checksum, c.kind))
-                .collect(),
-            conditions: translate::conditions(&request.conditions),
-            kept_millis: u64::try_from(self.parts.limits.completed_retention.as_millis()).unwrap_or(u64::MAX),
-        }));
-        let command = crate::objects::sites::standby::commit_for(self, &caller, command);
-        let committed = match commit(&self.parts.metadata, command, Vec::new())
-            .await
-            .map_err(execute_failed)?
-        {
+        let command = complete.commit_command(target, listed);
+        let outcome = commit(&self.parts.metadata, command, Vec::new()).await;
+        let committed = match outcome.map_err(execute_failed)? {
             Outcome::Committed(committed) => committed,
-            Outcome::Rejected(other) => return Err(rejected("CompleteUpload", other, &request.conditions)),
+            Outcome::Rejected(why) => {
+                return Err(rejected("CompleteUpload", why, &complete.request.conditions));
+            }
             other => return Err(unexpected("CompleteUpload", &other)),
         };
         Ok(CompletedObject {
@@ -101,19 +105,29 @@ impl Gateway {
         })
     }
 
-    fn accept_complete(
-        &self,
-        view: &RequestView,
-        caller: &Caller,
-        request: &CompleteUpload,
-    ) -> Result<AcceptedComplete, Error> {
-        let open = match self.open_upload(view, caller, &request.upload, Permission::PutObject) {
+    /// The encryption that the response reports. The object may have been overwritten and reclaimed by now; the response
+    /// then reports none.
+    fn encryption_of(&self, bucket: &BucketRecord, upload: UploadId, size: u64) -> Encryption {
+        let view = self.parts.metadata.local();
+        if !matches!(queries::manifest(&view, upload), Ok(Some(_))) {
+            return Encryption::None;
+        }
+        let shown = sealed::shown(&view, bucket, &Content::Manifest(upload), size);
+        shown.map_or(Encryption::None, |shown| shown.encryption)
+    }
+}
+
+impl CompleteRequest {
+    /// Runs the checks that need the state. Opening the upload comes first, because it authorizes the request.
+    fn accept(&self, view: &RequestView) -> Result<AcceptedComplete, Error> {
+        let Self {
+            gateway,
+            caller,
+            request,
+        } = self;
+        let open = match gateway.open_upload(view, caller, &request.upload, Permission::PutObject) {
             Ok(open) => open,
-            Err(Error::NoSuchUpload) => {
-                return self
-                    .completed_before(view, caller, request)
-                    .map(AcceptedComplete::Before);
-            }
+            Err(Error::NoSuchUpload) => return self.completed_before(view).map(AcceptedComplete::Before),
             Err(other) => return Err(other),
         };
         let OpenUpload {
@@ -121,8 +135,10 @@ impl Gateway {
             target,
             record,
         } = open;
-        self.check_upload_key(view.tables(), caller, bucket.id, &record.metadata)?;
+        gateway.check_upload_key(view.tables(), caller, bucket.id, &record.metadata)?;
         decide_early(view.tables(), &bucket, &target.key, &request.conditions)?;
+
+        // Compare the list with the stored parts.
         let listed = Listed::check(view.tables(), target.upload, &record, request)?;
         let is_listed = |number| {
             request
@@ -140,16 +156,36 @@ impl Gateway {
         })
     }
 
-    /// A repetition of a Complete that happened is answered with what it came to.
-    fn completed_before(
-        &self,
-        view: &RequestView,
-        caller: &Caller,
-        request: &CompleteUpload,
-    ) -> Result<CompletedObject, Error> {
+    /// The command that turns the listed parts into a version. Replicated writes have their own.
+    fn commit_command(&self, target: UploadTarget, listed: Listed) -> Command {
+        let retention = self.gateway.parts.limits.completed_retention;
+        let command = Command::CompleteUpload(Box::new(commands::CompleteUpload {
+            target,
+            listed: listed.bits,
+            digest: listed.digest,
+            size: listed.size,
+            etag: listed.etag,
+            checksums: listed
+                .checksum
+                .iter()
+                .map(|c| translate::checksum(&c.checksum, c.kind))
+                .collect(),
+            conditions: translate::conditions(&self.request.conditions),
+            kept_millis: u64::try_from(retention.as_millis()).unwrap_or(u64::MAX),
+        }));
+        standby::commit_for(&self.gateway, &self.caller, command)
+    }
+
+    /// The response to a retry, from the upload's completion record. Without one, the error is `NoSuchUpload`.
+    fn completed_before(&self, view: &RequestView) -> Result<CompletedObject, Error> {
+        let Self {
+            gateway,
+            caller,
+            request,
+        } = self;
         let UploadRef { bucket, key, upload } = &request.upload;
         let UsableBucket { id, record } =
-            self.authorize(view.tables(), caller, bucket, Permission::PutObject, key.as_str())?;
+            gateway.authorize(view.tables(), caller, bucket, Permission::PutObject, key.as_str())?;
         let key = translate::object_key(key).ok_or(Error::NoSuchUpload)?;
         let upload = translate::upload_id(upload).ok_or(Error::NoSuchUpload)?;
         let done = queries::completion(view.tables(), upload)
@@ -172,19 +208,8 @@ impl Gateway {
             etag: translate::etag(&done.etag),
             version: translate::version(shown, done.is_null, done.versioning),
             checksum: completion_checksum(&done),
-            encryption: self.encryption_of(&record, upload, done.size),
+            encryption: gateway.encryption_of(&record, upload, done.size),
         })
-    }
-
-    /// What is shown of the encryption of a completed upload. It may be overwritten and gone by now; that it
-    /// happened is answered all the same.
-    fn encryption_of(&self, bucket: &BucketRecord, upload: UploadId, size: u64) -> Encryption {
-        let view = self.parts.metadata.local();
-        if !matches!(queries::manifest(&view, upload), Ok(Some(_))) {
-            return Encryption::None;
-        }
-        let shown = sealed::shown(&view, bucket, &Content::Manifest(upload), size);
-        shown.map_or(Encryption::None, |shown| shown.encryption)
     }
 }
 

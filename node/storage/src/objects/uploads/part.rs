@@ -1,26 +1,47 @@
-//! UploadPart.
+//! UploadPart: accept the request, store the body, commit the part.
 
 use api_s3::documents::Permission;
 use api_s3::port::{
-    Caller, ChecksumType, ETag, Error, StoredPart, UploadPart, VerifiedBody, WriteConditions,
+    Caller, ChecksumAlgorithm, ChecksumType, Digests, ETag, Error, StoredPart, UploadPart, VerifiedBody,
+    WriteConditions,
 };
-use raft_types::ETag as StateETag;
-use raft_types::commands::CommitPart;
+use raft_types::commands::{CommitPart, OrderStamp, UploadTarget, Written};
 use raft_types::current::{Command, Outcome};
+use raft_types::records::{UploadRecord, Versioning};
+use raft_types::{ETag as StateETag, PartNumber};
 
 use super::open::OpenUpload;
 use crate::metadata::RequestView;
 use crate::objects::encryption::customer_key::{self, Layered};
 use crate::objects::errors::{execute_failed, rejected, unexpected};
 use crate::objects::gateway::Gateway;
+use crate::objects::sites::standby;
 use crate::objects::translate;
 use crate::objects::writes::attributes::check_algorithm;
 use crate::objects::writes::footer::WriteFacts;
 use crate::objects::writes::put::BodyOf;
 use crate::objects::writes::store::ClientWrite;
-use crate::replicas::WrittenBody;
+use crate::replicas::{Route, WrittenBody};
+
+/// An UploadPart without its body. It owns its fields, because a query may move it to another thread.
+struct PartRequest {
+    gateway: Gateway,
+    caller: Caller,
+    request: UploadPart,
+    length: u64,
+    declared_checksum: Option<ChecksumAlgorithm>,
+}
+
+/// The result of the checks that precede the body.
+struct AcceptedPart {
+    upload: OpenUpload,
+    route: Route,
+    /// The order for the footer of a replicated version that arrives after a newer one.
+    late_order: Option<OrderStamp>,
+}
 
 impl Gateway {
+    /// Stores a part. A copy passes the memory that reading its source needs.
     pub(in crate::objects) async fn do_upload_part<B: VerifiedBody>(
         &self,
         view: RequestView,
@@ -29,115 +50,152 @@ impl Gateway {
         mut body: B,
         source_memory: u64,
     ) -> Result<StoredPart, Error> {
+        // Accept or refuse the request before reading any of its body.
         self.check_size(body.length())?;
-        let ((_, caller, request, ..), (open, route, late)) = view
-            .query(
-                (
-                    self.clone(),
-                    caller,
-                    request,
-                    body.length(),
-                    body.declared_checksum(),
-                ),
-                |view, (gateway, caller, request, length, algorithm)| {
-                    let open = gateway.open_upload(view, caller, &request.upload, Permission::PutObject)?;
-                    gateway.check_upload_key(view.tables(), caller, open.bucket.id, &open.record.metadata)?;
-                    check_algorithm(view.tables(), *algorithm)?;
-                    gateway.check_bucket_quota(view.tables(), caller, &open.bucket, None, *length)?;
-                    let route = gateway.place(view.tables(), &open.bucket, open.record.placement, *length)?;
-                    let late = crate::objects::sites::standby::late_order(
-                        view.tables(),
-                        caller,
-                        open.bucket.id,
-                        &open.target.key,
-                    )?;
-                    Ok((open, route, late))
-                },
-            )
-            .await?;
-        let wanted = open.record.algorithm.map(translate::port_algorithm);
-        let computed = match (wanted, body.declared_checksum()) {
-            (Some(wanted), Some(declared)) if wanted != declared => return Err(Error::ChecksumKindMismatch),
-            (Some(wanted), None) => {
-                body.compute_checksum(wanted);
-                Some(wanted)
-            }
-            _ => None,
-        };
-        let attributes = open
-            .record
-            .headers
-            .as_ref()
-            .and_then(|headers| headers.attributes.as_deref());
-        let body = Layered::new(body, customer_key::unlock(attributes, &caller)?.as_ref())?;
-        let write = WriteFacts {
-            headers: open.record.headers.clone().unwrap_or_default(),
-            storage_class: open.record.storage_class.clone(),
-            owner: open.record.owner.clone(),
-            versioning: raft_types::records::Versioning::Off,
-            lock: open.bucket.record.lock,
-            rewrite: None,
-        };
-        let user_metadata = translate::port_metadata(None, &open.record.metadata).user;
-        let number = raft_types::PartNumber::new(request.number.get()).ok_or(Error::Internal)?;
-        let order = late.unwrap_or_else(|| self.order(view.read_index()));
-        drop(view);
-        let OpenUpload {
-            bucket,
-            target,
-            record,
-        } = open;
-        let facts = BodyOf {
-            bucket: bucket.id,
-            record: &bucket.record,
-            key: &target.key,
-            upload: Some(node_crypto::footer::UploadPart {
-                upload_id: target.upload.as_bytes().to_vec(),
-                part_number: u32::from(number.get()),
-            }),
-            headers: write.entries(),
-            user_metadata,
-            order,
-            computed,
-            source_memory,
-        };
-        let write = ClientWrite {
-            gateway: self,
-            user: caller.user(),
-            of: facts,
+        let part = PartRequest {
+            gateway: self.clone(),
+            caller,
+            request,
             length: body.length(),
-            class: record.placement,
-            pinned: Some(record.backends.as_slice()),
+            declared_checksum: body.declared_checksum(),
         };
-        let (written, _) = write.store(body, route).await?;
+        let (part, accepted) = view.query(part, |view, part| part.accept(view)).await?;
+        let AcceptedPart {
+            upload,
+            route,
+            late_order,
+        } = accepted;
+
+        // Apply the checksum algorithm and the SSE-C key with which the upload was created.
+        let computed = part.checksum_to_compute(&upload.record)?;
+        if let Some(algorithm) = computed {
+            body.compute_checksum(algorithm);
+        }
+        let headers = upload.record.headers.as_ref();
+        let attributes = headers.and_then(|headers| headers.attributes.as_deref());
+        let body = Layered::new(body, customer_key::unlock(attributes, &part.caller)?.as_ref())?;
+
+        let number = PartNumber::new(part.request.number.get()).ok_or(Error::Internal)?;
+        let order = late_order.unwrap_or_else(|| self.order(view.read_index()));
+        // A body may take hours; a snapshot that old would pin files of the store.
+        drop(view);
+
+        // Store the body. No part refers to its blobs yet, so a failure leaves the upload unchanged.
+        let write = part.client_write(&upload, number, order, computed, source_memory);
+        let (stored, _) = write.store(body, route).await?;
         let WrittenBody {
             written,
             digests,
             attempts,
-        } = written;
-        let command = Command::CommitPart(Box::new(CommitPart {
-            target,
-            number,
-            written,
-            size: digests.length,
-            etag: StateETag::of_whole(digests.md5),
-            checksums: digests
-                .checksum
-                .iter()
-                .map(|checksum| translate::checksum(checksum, ChecksumType::FullObject))
-                .collect(),
-        }));
-        match attempts
-            .commit(&self.parts.metadata, command)
-            .await
-            .map_err(execute_failed)?
-        {
+        } = stored;
+
+        // Commit. The state machine rejects the part if the upload was completed or aborted meanwhile.
+        let command = commit_command(upload.target, number, written, &digests);
+        let outcome = attempts.commit(&self.parts.metadata, command).await;
+        match outcome.map_err(execute_failed)? {
             Outcome::Done => Ok(StoredPart {
                 etag: ETag::from_md5(digests.md5),
                 checksum: digests.checksum,
             }),
-            Outcome::Rejected(other) => Err(rejected("CommitPart", other, &WriteConditions::default())),
+            Outcome::Rejected(why) => Err(rejected("CommitPart", why, &WriteConditions::default())),
             other => Err(unexpected("CommitPart", &other)),
         }
     }
+}
+
+impl PartRequest {
+    /// Runs the checks that need the state. Opening the upload comes first, because it authorizes the request.
+    fn accept(&self, view: &RequestView) -> Result<AcceptedPart, Error> {
+        let Self {
+            gateway,
+            caller,
+            request,
+            ..
+        } = self;
+        let tables = view.tables();
+        let upload = gateway.open_upload(view, caller, &request.upload, Permission::PutObject)?;
+        gateway.check_upload_key(tables, caller, upload.bucket.id, &upload.record.metadata)?;
+
+        check_algorithm(tables, self.declared_checksum)?;
+        gateway.check_bucket_quota(tables, caller, &upload.bucket, None, self.length)?;
+
+        let route = gateway.place(tables, &upload.bucket, upload.record.placement, self.length)?;
+        let late_order = standby::late_order(tables, caller, upload.bucket.id, &upload.target.key)?;
+        Ok(AcceptedPart {
+            upload,
+            route,
+            late_order,
+        })
+    }
+
+    /// The upload's checksum algorithm, if the client declares none for this part. Declaring another one is an error.
+    fn checksum_to_compute(&self, upload: &UploadRecord) -> Result<Option<ChecksumAlgorithm>, Error> {
+        let wanted = upload.algorithm.map(translate::port_algorithm);
+        match (wanted, self.declared_checksum) {
+            (Some(wanted), Some(declared)) if wanted != declared => Err(Error::ChecksumKindMismatch),
+            (Some(wanted), None) => Ok(Some(wanted)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Describes the write of the body, including its footer.
+    fn client_write<'a>(
+        &'a self,
+        upload: &'a OpenUpload,
+        number: PartNumber,
+        order: OrderStamp,
+        computed: Option<ChecksumAlgorithm>,
+        source_memory: u64,
+    ) -> ClientWrite<'a> {
+        let OpenUpload {
+            bucket,
+            target,
+            record,
+        } = upload;
+        let facts = WriteFacts {
+            headers: record.headers.clone().unwrap_or_default(),
+            storage_class: record.storage_class.clone(),
+            owner: record.owner.clone(),
+            versioning: Versioning::Off,
+            lock: bucket.record.lock,
+            rewrite: None,
+        };
+        ClientWrite {
+            gateway: &self.gateway,
+            user: self.caller.user(),
+            of: BodyOf {
+                bucket: bucket.id,
+                record: &bucket.record,
+                key: &target.key,
+                upload: Some(node_crypto::footer::UploadPart {
+                    upload_id: target.upload.as_bytes().to_vec(),
+                    part_number: u32::from(number.get()),
+                }),
+                headers: facts.entries(),
+                user_metadata: translate::port_metadata(None, &record.metadata).user,
+                order,
+                computed,
+                source_memory,
+            },
+            length: self.length,
+            class: record.placement,
+            pinned: Some(record.backends.as_slice()),
+        }
+    }
+}
+
+/// The command that turns the written blobs into a part of the upload.
+fn commit_command(target: UploadTarget, number: PartNumber, written: Written, digests: &Digests) -> Command {
+    Command::CommitPart(Box::new(CommitPart {
+        target,
+        number,
+        written,
+        size: digests.length,
+        etag: StateETag::of_whole(digests.md5),
+        checksums: digests
+            .checksum
+            .iter()
+            .map(|checksum| translate::checksum(checksum, ChecksumType::FullObject))
+            .collect(),
+    }))
 }
