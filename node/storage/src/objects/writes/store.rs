@@ -2,9 +2,9 @@
 //!
 //! # States
 //!
-//! Before it reads the body, a write gets one [`WriteMode`]. Almost every write is streamed: it makes one attempt, which
-//! checks the route (the backends that may receive replicas) and sends the body to them as it arrives. The other two
-//! modes occur only on nearly full storage, and `wait_for_space.rs` explains them.
+//! Before it reads the body, a write gets one [`WriteMode`]. Almost every write is streamed: it checks its route (the
+//! backends that may receive replicas) and sends the body to them as it arrives, once. The other two modes
+//! occur only on nearly full storage, and `wait_for_space.rs` explains them.
 //!
 //! # Invariant
 //!
@@ -14,7 +14,7 @@
 //! # Failures
 //!
 //! A failure leaves the key or upload unchanged, and the replicas written so far become garbage. The writer in
-//! `replicas` replaces a failing backend within the attempt, so only a failure of the whole attempt arrives here, as a
+//! `replicas` replaces a failing backend by itself, so only a failure of the whole write arrives here, as a
 //! [`WriteRefusal`]:
 //!
 //! - `NoSpace`: a streamed body cannot be sent again. If another try may succeed, the write waits for space and responds
@@ -72,7 +72,7 @@ impl ClientWrite<'_> {
             WriteMode::Stream { may_wait } => {
                 // The writer only borrows the body, so that its rest can still be received after a refusal.
                 let (body, remainder) = lend(body);
-                match self.attempt(body, route, None, None).await {
+                match self.write_once(body, route, None, None).await {
                     Ok(stored) => {
                         // Recently received bytes decide how much headroom is freed, and from which buckets first.
                         let demands = &self.gateway.parts.backends.demands;
@@ -102,7 +102,7 @@ impl ClientWrite<'_> {
     }
 
     /// Writes the body once. A buffered write passes the `memory` that it has reserved and the `fence` of its demands.
-    pub(super) async fn attempt(
+    pub(super) async fn write_once(
         &self,
         body: impl VerifiedBody,
         mut route: Route,

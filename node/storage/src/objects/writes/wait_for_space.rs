@@ -7,13 +7,14 @@
 //!
 //! # States
 //!
-//! A write that lacks headroom or space for its metadata takes one of these paths ([`ClientWrite::choose_mode`]):
+//! A write that may wait, and lacks headroom or space for its metadata, takes one of these paths
+//! ([`ClientWrite::choose_mode`]):
 //!
 //! | Mode | Condition | Steps |
 //! |---|---|---|
-//! | `Buffer` | The body fits in memory, and it has space or a prospect. | Receive, wait, attempt. After a refusal: pause, wait, attempt again. |
+//! | `Buffer` | The body fits in memory, and it has space or a prospect. | Receive, wait, write. After a refusal: pause, wait, write again. |
 //! | `Discard` | It does not fit in memory, and has a prospect but too little space. | Receive and discard, wait, respond 503 `SlowDown`. |
-//! | `Stream` | Otherwise. | Attempt at once. After a refusal: continue like `Discard` if another try may succeed. |
+//! | `Stream` | Otherwise. | Write at once. After a refusal: continue like `Discard` if another try may succeed. |
 //!
 //! A wait drafts a new route every [`POLL`]. It ends when the route lacks nothing, when no prospect is left, or after
 //! [`LONGEST_WAIT`]. CreateMultipartUpload has no body, and only waits ([`WantedSpace::admit`]).
@@ -143,14 +144,14 @@ impl ClientWrite<'_> {
         let mut pause = FIRST_PAUSE;
         loop {
             let route = space.wait(&waiter, deadline).await?;
-            let attempt = self.attempt(body.clone(), route, Some(Arc::clone(&memory)), Some(waiter.fence));
-            let refusal = match attempt.await {
+            let write = self.write_once(body.clone(), route, Some(Arc::clone(&memory)), Some(waiter.fence));
+            let refusal = match write.await {
                 Ok(stored) => return Ok(stored),
                 Err(WriteRefusal::NoSpace(refusal)) => refusal,
                 Err(WriteRefusal::Other(error)) => return Err(error),
             };
 
-            // Demand the space that the attempt lacked, and back off.
+            // Demand the space that the write lacked, and back off.
             waiter.demand(space.after_refusal(refusal, waiter.fence).await?);
             if Instant::now() >= deadline {
                 return Err(freeing_space());
@@ -308,7 +309,7 @@ impl WantedSpace<'_> {
         Ok(route.gains_from(&outlook.backends).then_some(demand))
     }
 
-    /// Returns the demand with which another attempt may succeed, or else the refusal with its cause.
+    /// Returns the demand with which another try may succeed, or else the refusal with its cause.
     pub(super) async fn after_refusal(
         &self,
         mut refusal: SpaceRefusal,
