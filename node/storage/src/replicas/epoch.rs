@@ -1,4 +1,31 @@
-//! The current epoch: the key prefix under which this session stores its attempts.
+//! Issues attempts under the current epoch, and closes and fences the epochs that have ended.
+//!
+//! An epoch is a key prefix under which one session stores its attempts. Once it is fenced, no command can add a
+//! replica in it, so a sweep can list the prefix and delete every key that no row references, such as those that a
+//! crash left.
+//!
+//! # States of an epoch
+//! 1. Current: `OpenEpoch` has committed. A write claims bytes on a backend (`Claim`), and then gets a numbered attempt
+//!    and a `Ticket` for each blob. The first claim that finds no usable epoch opens one.
+//! 2. Queued for closing: it has reached a limit of `EpochLimits`, the quotas or the session have changed, or it was
+//!    rotated. New claims go to the next epoch. The `epochs` job calls `advance`, which takes the remaining steps.
+//! 3. Closed: its list of used backends is final. Only a claim that already has an attempt can begin more. Any other
+//!    claim moves to the current epoch.
+//! 4. Close recorded: `CloseEpoch` has committed that list. The epoch releases its unused quota, and waits until it has
+//!    no claim, ticket, queued discard or attempt with an unknown outcome.
+//! 5. Fenced: `SealEpoch` has committed, and this module forgets the epoch.
+//!
+//! # Invariants
+//! - A physical key is never reused: the state machine assigns the epoch id, and each attempt number is taken once.
+//! - Every backend with an attempt is in the list of `CloseEpoch`, so the sweep visits it.
+//! - This module fences no epoch with an unsettled attempt until `force_fence_after` has passed since it was closed.
+//!
+//! # Failures
+//! - `OpenEpoch` fails: the attempt fails, and the next one tries again. If the outcome is unknown, a task waits for
+//!   it, and queues the epoch for closing if one was opened.
+//! - A step of `advance` fails: the next call repeats it. A command that was already applied counts as done.
+//! - The process crashes or loses its session: the session's epochs are fenced with it, and their attempts can no
+//!   longer be committed.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -103,11 +130,15 @@ pub struct Epochs {
     incarnation: Incarnation,
     limits: EpochLimits,
     quotas: Quotas,
+    /// Signals that a reservation was recalled.
     recalls: tokio::sync::Mutex<watch::Receiver<()>>,
     current: ArcSwapOption<EpochInUse>,
+    /// Held while an epoch is being opened.
     opening: tokio::sync::Mutex<()>,
+    /// The epochs that are no longer current and not yet fenced.
     closing: Mutex<Vec<Arc<EpochInUse>>>,
     discards: mpsc::Sender<Discarded>,
+    /// Wakes the job that calls [`advance`](Self::advance).
     wake: Arc<Notify>,
 }
 
@@ -139,10 +170,11 @@ pub(crate) struct EpochInUse {
     session: SessionId,
     opened: Instant,
     next_attempt: AtomicU32,
+    /// The number of claims, tickets and queued discards.
     in_flight: AtomicU64,
     /// Attempts whose outcome is unknown until their command is settled or the session ends.
     unknown: AtomicU64,
-    usage: Mutex<Usage>,
+    usage: Mutex<EpochUsage>,
     /// The backends that were draining at the epoch's first attempt.
     draining: OnceLock<Vec<BackendId>>,
     reservations: QuotaReservations,
@@ -152,10 +184,30 @@ pub(crate) struct EpochInUse {
 /// The backends that an epoch has used, and whether it is closed. They share one lock, so that no backend is added
 /// after the list has been reported to the state machine.
 #[derive(Debug, Default)]
-struct Usage {
+struct EpochUsage {
     backends: BTreeSet<BackendId>,
-    closed: Option<Instant>,
-    reported: bool,
+    phase: EpochPhase,
+}
+
+/// How far an epoch has been closed. The time is when it left `Open`.
+#[derive(Clone, Copy, Debug, Default)]
+enum EpochPhase {
+    /// The epoch is current, or queued for closing.
+    #[default]
+    Open,
+    /// The list of used backends is final.
+    Closed(Instant),
+    /// `CloseEpoch` has committed the list.
+    CloseRecorded(Instant),
+}
+
+impl EpochPhase {
+    fn closed_at(self) -> Option<Instant> {
+        match self {
+            Self::Open => None,
+            Self::Closed(at) | Self::CloseRecorded(at) => Some(at),
+        }
+    }
 }
 
 impl EpochInUse {
@@ -183,7 +235,7 @@ impl EpochInUse {
     }
 
     pub(super) fn end_attempt(&self) {
-        if self.in_flight.fetch_sub(1, Ordering::AcqRel) == 1 && self.usage.lock().closed.is_some() {
+        if self.in_flight.fetch_sub(1, Ordering::AcqRel) == 1 && self.closed_at().is_some() {
             self.wake.notify_one();
         }
     }
@@ -195,9 +247,9 @@ impl EpochInUse {
     }
 
     /// The number of the next attempt; `None` once the epoch is closed.
-    fn take_number(&self, backend: BackendId) -> Option<u32> {
+    fn take_attempt_number(&self, backend: BackendId) -> Option<u32> {
         let mut usage = self.usage.lock();
-        if usage.closed.is_some() {
+        if usage.phase.closed_at().is_some() {
             return None;
         }
         usage.backends.insert(backend);
@@ -206,17 +258,30 @@ impl EpochInUse {
 
     /// Stops accepting new attempts. Returns when the epoch was first closed.
     fn close(&self) -> Instant {
-        *self.usage.lock().closed.get_or_insert_with(raft_time::monotonic)
+        let mut usage = self.usage.lock();
+        if let Some(at) = usage.phase.closed_at() {
+            return at;
+        }
+        let now = raft_time::monotonic();
+        usage.phase = EpochPhase::Closed(now);
+        now
     }
 
-    /// The used backends, or `None` once [`note_reported`](Self::note_reported) has been called.
-    fn unreported(&self) -> Option<Vec<BackendId>> {
+    fn closed_at(&self) -> Option<Instant> {
+        self.usage.lock().phase.closed_at()
+    }
+
+    /// The used backends, if the epoch is closed and `CloseEpoch` has yet to record them.
+    fn backends_to_record(&self) -> Option<Vec<BackendId>> {
         let usage = self.usage.lock();
-        (!usage.reported).then(|| usage.backends.iter().copied().collect())
+        matches!(usage.phase, EpochPhase::Closed(_)).then(|| usage.backends.iter().copied().collect())
     }
 
-    fn note_reported(&self) {
-        self.usage.lock().reported = true;
+    fn note_close_recorded(&self) {
+        let mut usage = self.usage.lock();
+        if let EpochPhase::Closed(at) = usage.phase {
+            usage.phase = EpochPhase::CloseRecorded(at);
+        }
     }
 
     pub(super) fn note_unknown(&self) {
@@ -274,9 +339,10 @@ impl Epochs {
         bytes: u64,
     ) -> Result<Claim, EpochsError> {
         loop {
+            // Use the current epoch, or open the next one.
             let epoch = match self.current.load_full() {
                 Some(epoch) if !self.is_used_up(&epoch) => epoch,
-                _ => self.open().await?,
+                _ => self.open_in_task().await?,
             };
             if self.is_blocked_by_drain(&epoch, backend) {
                 return Err(EpochsError::Draining(backend));
@@ -292,6 +358,7 @@ impl Epochs {
             match claimed {
                 Ok(()) => return Ok(Claim::new(in_flight, backend, bytes)),
                 Err(ReserveError::Full) => return Err(EpochsError::NoCapacity { backend }),
+                // The epoch ended during the reservation. Try again in the next one.
                 Err(ReserveError::Outdated | ReserveError::Refused(_))
                     if !self.is_current(in_flight.epoch()) => {}
                 Err(source) => return Err(EpochsError::Reserve { backend, source }),
@@ -307,17 +374,21 @@ impl Epochs {
         stored: u64,
     ) -> Result<(Ticket, PhysicalKey), EpochsError> {
         let backend = claim.backend();
+
+        // Take an attempt number, in the current epoch if the claim's own has none left.
         let number = loop {
             // Stay in the same epoch if possible. While a claim moves to another epoch, another write could take its
             // capacity, which would fail this body partway through.
-            if claim.has_begun() && self.is_kept_unfenced(claim.epoch()) {
+            if claim.has_begun() && self.waits_for_claims(claim.epoch()) {
                 break claim.epoch().next_attempt.fetch_add(1, Ordering::Relaxed);
             }
-            match claim.epoch().take_number(backend) {
+            match claim.epoch().take_attempt_number(backend) {
                 Some(number) if number < self.limits.attempts => break number,
-                _ => Box::pin(self.carry_over(claim)).await?,
+                _ => Box::pin(self.move_to_current_epoch(claim)).await?,
             }
         };
+
+        // Transfer the bytes from the claim to the attempt's ticket.
         claim.take(stored);
         let epoch = Arc::clone(claim.epoch());
         let address = AttemptAddress {
@@ -333,15 +404,15 @@ impl Epochs {
         ))
     }
 
-    /// Whether fencing the epoch still waits for its claims.
-    fn is_kept_unfenced(&self, epoch: &EpochInUse) -> bool {
-        let closed = epoch.usage.lock().closed;
+    /// Whether a claim still keeps the epoch from being fenced: its session lives, and its deadline has not passed.
+    fn waits_for_claims(&self, epoch: &EpochInUse) -> bool {
+        let closed = epoch.closed_at();
         epoch.session == self.metadata.session().id()
             && closed.is_none_or(|at| at.age() < self.limits.force_fence_after)
     }
 
     /// Moves a claim from an ended epoch to the current one. Releases it first, because the quota may not fit it twice.
-    async fn carry_over(self: &Arc<Self>, claim: &mut Claim) -> Result<(), EpochsError> {
+    async fn move_to_current_epoch(self: &Arc<Self>, claim: &mut Claim) -> Result<(), EpochsError> {
         let backend = claim.backend();
         let bytes = claim.left();
         claim.release();
@@ -386,6 +457,7 @@ impl Epochs {
         epoch.draining.get_or_init(draining).contains(&backend) && draining().contains(&backend)
     }
 
+    /// Whether new claims must go to another epoch.
     fn is_used_up(&self, epoch: &EpochInUse) -> bool {
         epoch.opened.age() >= self.limits.in_use
             || epoch.next_attempt.load(Ordering::Relaxed) >= self.limits.attempts
@@ -400,29 +472,33 @@ impl Epochs {
 
     /// Opens the next epoch and starts closing the current one. Runs in a separate task, so that a cancelled request
     /// cannot leak an open epoch.
-    async fn open(self: &Arc<Self>) -> Result<Arc<EpochInUse>, EpochsError> {
+    async fn open_in_task(self: &Arc<Self>) -> Result<Arc<EpochInUse>, EpochsError> {
         let epochs = Arc::clone(self);
         let opening = tokio::spawn(async move { epochs.open_next().await });
         opening.await.unwrap_or(Err(EpochsError::Ended))
     }
 
-    /// Concurrent callers open only one epoch.
+    /// Opens an epoch and makes it current, unless a concurrent caller has just done so.
     async fn open_next(self: &Arc<Self>) -> Result<Arc<EpochInUse>, EpochsError> {
         let _only_one = self.opening.lock().await;
         if let Some(epoch) = self.current.load_full().filter(|epoch| !self.is_used_up(epoch)) {
             return Ok(epoch);
         }
+
+        // Commit the epoch before any key uses it.
         let session = self.metadata.session();
         let id = match session.submit(Command::OpenEpoch(OpenEpoch {})).await {
             Ok(Outcome::EpochOpened(id)) => id,
             Ok(other) => return Err(EpochsError::Refused(other)),
             Err(error) => {
                 if let ExecuteError::Unknown { number } = error {
-                    self.end_if_opened(session, number);
+                    self.close_if_opened(session, number);
                 }
                 return Err(error.into());
             }
         };
+
+        // Make it current, and queue its predecessor for closing.
         let epoch = Arc::new(EpochInUse::new(
             id,
             session.id(),
@@ -430,23 +506,23 @@ impl Epochs {
             Arc::clone(&self.wake),
         ));
         if let Some(earlier) = self.current.swap(Some(Arc::clone(&epoch))) {
-            self.let_close(earlier);
+            self.queue_for_closing(earlier);
         }
         Ok(epoch)
     }
 
     /// Handles an `OpenEpoch` command with an unknown outcome: if it did open an epoch, closes that epoch unused.
-    fn end_if_opened(self: &Arc<Self>, session: AnySession, number: u64) {
+    fn close_if_opened(self: &Arc<Self>, session: AnySession, number: u64) {
         let epochs = Arc::clone(self);
         tokio::spawn(async move {
             if let Some(Outcome::EpochOpened(id)) = session.outcome_of(number).await {
                 let wake = Arc::clone(&epochs.wake);
-                epochs.let_close(Arc::new(EpochInUse::new(id, session.id(), &epochs.quotas, wake)));
+                epochs.queue_for_closing(Arc::new(EpochInUse::new(id, session.id(), &epochs.quotas, wake)));
             }
         });
     }
 
-    fn let_close(&self, epoch: Arc<EpochInUse>) {
+    fn queue_for_closing(&self, epoch: Arc<EpochInUse>) {
         self.closing.lock().push(epoch);
         self.wake.notify_one();
     }
@@ -483,7 +559,7 @@ impl Epochs {
     /// Starts closing the current epoch. The next attempt opens a new one.
     pub fn rotate(&self) {
         if let Some(earlier) = self.current.swap(None) {
-            self.let_close(earlier);
+            self.queue_for_closing(earlier);
         }
     }
 
@@ -494,6 +570,7 @@ impl Epochs {
     /// # Errors
     /// The error of the last epoch that failed.
     pub async fn advance(&self) -> Result<(), AdvanceError> {
+        // End a used-up epoch even if no write arrives to do so.
         if self
             .current
             .load()
@@ -502,43 +579,54 @@ impl Epochs {
         {
             self.rotate();
         }
+
+        // Release the quota that was recalled from the current epoch.
         let mut failed = match self.current.load_full() {
             Some(epoch) => self.trim(&epoch, Trim::IfWanted).await.err(),
             None => None,
         };
+
+        // Take each closing epoch as far as it can go, and forget the fenced ones.
         let closing = self.closing.lock().clone();
         for epoch in closing {
-            match self.advance_one(&epoch).await {
-                Ok(Advanced::Ended) => self.closing.lock().retain(|other| other.id != epoch.id),
-                Ok(Advanced::Waits) => {}
+            match self.close_and_fence(&epoch).await {
+                Ok(ClosingProgress::Fenced) => self.closing.lock().retain(|other| other.id != epoch.id),
+                Ok(ClosingProgress::Waiting) => {}
                 Err(error) => failed = Some(error),
             }
         }
         failed.map_or(Ok(()), Err)
     }
 
-    async fn advance_one(&self, epoch: &EpochInUse) -> Result<Advanced, AdvanceError> {
+    /// Takes the remaining steps of a closing epoch. Each is safe to repeat.
+    async fn close_and_fence(&self, epoch: &EpochInUse) -> Result<ClosingProgress, AdvanceError> {
         let since = epoch.close();
         let session = self.metadata.session();
         if epoch.session != session.id() {
             // The epoch was fenced with its session.
-            return Ok(Advanced::Ended);
+            return Ok(ClosingProgress::Fenced);
         }
+
+        // Record the backends that the sweep must list.
         let EpochInUse { id, .. } = *epoch;
-        if let Some(used) = epoch.unreported() {
+        if let Some(used) = epoch.backends_to_record() {
             let close = Command::CloseEpoch(CloseEpoch { epoch: id, used });
             self.execute(&*session, id, "CloseEpoch", close).await?;
-            epoch.note_reported();
+            epoch.note_close_recorded();
         }
-        // Check before trimming: the last attempt may release quota as it ends, and a fenced epoch cannot be trimmed.
+
+        // Release the unused quota. Check the attempts first: the last one may return quota as it ends, and a fenced
+        // epoch cannot be trimmed.
         let is_settled = epoch.is_settled();
         self.trim(epoch, Trim::Always).await?;
+
+        // Fence the epoch once its attempts are settled, or at the deadline.
         if !is_settled && since.age() < self.limits.force_fence_after {
-            return Ok(Advanced::Waits);
+            return Ok(ClosingProgress::Waiting);
         }
         let seal = Command::SealEpoch(SealEpoch { epoch: id });
         self.execute(&*session, id, "SealEpoch", seal).await?;
-        Ok(Advanced::Ended)
+        Ok(ClosingProgress::Fenced)
     }
 
     async fn trim(&self, epoch: &EpochInUse, when: Trim) -> Result<(), AdvanceError> {
@@ -570,9 +658,9 @@ impl Epochs {
 }
 
 /// The result of advancing an epoch.
-enum Advanced {
+enum ClosingProgress {
     /// The epoch is fenced.
-    Ended,
+    Fenced,
     /// The epoch has unsettled attempts.
-    Waits,
+    Waiting,
 }
