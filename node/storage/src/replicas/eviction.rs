@@ -1,4 +1,28 @@
-//! Chooses the history to expire early so that a backend gains a number of bytes.
+//! Chooses the history to expire early so that a backend, or the metadata, gains a number of bytes (ADR 67).
+//!
+//! This module only reads one view of the state. The leader's history job turns a plan into commands. A write that
+//! lacks space runs a shorter plan as an estimate, to decide whether waiting for the leader can help.
+//!
+//! # States of a plan
+//! A `Need` states the bytes that are *required*, and the bytes that are *wanted*, which include headroom.
+//! 1. Each bucket with history queues its oldest removal, by tier and then by time. The tiers are expired history, the
+//!    history of the buckets that write the most, and all other history.
+//! 2. The plan takes the first entry, counts the bytes that it would free, and queues that bucket's next removal. If
+//!    bytes were freed, the bucket's `Cut` moves past the entry. A deleted bucket's last entry is its open uploads.
+//! 3. The plan ends with the wanted bytes, an empty queue or its row limit. It also ends before the last tier if the
+//!    writing buckets have lost history and it has the required bytes: other buckets then do not pay for the headroom.
+//!
+//! # Invariants
+//! - A cut is a prefix of a bucket's history, and ends at an entry that frees bytes.
+//! - Unexpired history stays if its window is protected, or if it was removed after the need's *fence*, a log index.
+//!   For a write, that is the index at which its body arrived, so its demand never costs a version that was removed
+//!   later.
+//! - A version in a snapshot counts as no bytes, and a shared blob counts only when its last reference goes.
+//!
+//! # Failures
+//! A row that cannot be read fails the plan with a `Fault`, and nothing has changed. Too little history is no error:
+//! the plan has fewer bytes than required, and the caller decides whether to use it. The plan is empty while the
+//! history job is paused or held after a recovery, or while garbage is not collected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,15 +41,16 @@ use super::view::BackendView;
 use crate::metadata::{ExpiryTime, Metadata};
 use crate::rows;
 
-/// Removed versions after which a plan that has the required bytes leaves the rest to the next one.
+/// Row limit of a plan that has the required bytes. The next plan frees the remaining headroom.
 const ROWS_PER_PLAN: usize = 20_000;
 
-/// Removed versions after which a request goes by the totals of the buckets.
+/// Row limit of a request's estimate. Beyond it, the estimate uses the totals of the buckets.
 const ROWS_PER_ESTIMATE: usize = 2_000;
 
 /// An estimate of the metadata of one removed version.
 const ROW_BYTES: u64 = 512;
 
+/// The cut of each bucket that loses history.
 pub(crate) type Cuts = BTreeMap<BucketId, Cut>;
 
 /// How far a bucket's history is evicted. A greater cut takes more.
@@ -33,21 +58,23 @@ pub(crate) type Cuts = BTreeMap<BucketId, Cut>;
 pub(crate) struct Cut {
     /// Removals from this time on stay.
     pub(crate) before: MillisUtc,
-    extent: Extent,
+    last_millisecond: LastMillisecond,
 }
 
-/// What a cut takes of its last millisecond.
+/// Which removals of its last millisecond a cut takes. One DeleteObjects can remove many versions at the same time.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Extent {
+enum LastMillisecond {
+    /// This removal and the earlier ones.
     Through(RemovalKey),
     #[default]
     All,
 }
 
 impl Cut {
-    /// The command for a cut that spares some removals of its last millisecond. Any other cut leaves a complete history.
+    /// The command for a cut that spares some removals of its last millisecond. `None` if it spares none, so that
+    /// expiring by time does the same.
     pub(crate) fn partial(&self, view: &View) -> Result<Option<EvictHistory>, Fault> {
-        let Extent::Through(last) = &self.extent else {
+        let LastMillisecond::Through(last) = &self.last_millisecond else {
             return Ok(None);
         };
         Ok(has_later_in_millisecond(view, last)?.then_some(EvictHistory::through(last)))
@@ -62,10 +89,16 @@ pub(crate) fn extend_cut(cuts: &mut Cuts, bucket: BucketId, cut: Cut) {
     }
 }
 
+/// The smallest key after that of `removal`.
+fn cursor_after(removal: &RemovalKey) -> Vec<u8> {
+    [&removal.encode_key()[..], &[0]].concat()
+}
+
+/// Whether the bucket has another removal after this one in the same millisecond.
 fn has_later_in_millisecond(view: &View, removal: &RemovalKey) -> Result<bool, Fault> {
     let later = HistoryRecord {
         versions: 1,
-        cursor: [&removal.encode_key()[..], &[0]].concat().into(),
+        cursor: cursor_after(removal).into(),
         ..HistoryRecord::default()
     };
     let end = removal.time.plus_millis(1);
@@ -75,27 +108,41 @@ fn has_later_in_millisecond(view: &View, removal: &RemovalKey) -> Result<bool, F
 /// The order in which history goes. Within a tier, the oldest goes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Tier {
+    /// Already outside its bucket's window.
     Expired,
+    /// Of a bucket in [`Eviction::writers`].
     Writing,
     Other,
 }
 
-/// The next removal of each bucket. `None` is the deletion of the bucket itself, which keeps its open uploads.
-type Heads = BTreeMap<(Tier, MillisUtc, BucketId), Option<(RemovalKey, ObjectKey, HistoryRecord)>>;
+/// The next entry of each bucket, in the order of eviction. `None` is the deletion of the bucket itself, which retains
+/// its open uploads.
+type CandidateQueue = BTreeMap<(Tier, MillisUtc, BucketId), Option<NextRemoval>>;
+
+/// The oldest removal of a bucket that the plan has not examined.
+struct NextRemoval {
+    removal: RemovalKey,
+    key: ObjectKey,
+    /// The plan's copy of the bucket's record, whose cursor it moves.
+    record: HistoryRecord,
+}
 
 /// The bytes to gain from history.
 pub(crate) struct Need {
+    /// The backend whose files count. `None` if only rows do.
     backend: Option<BackendId>,
-    /// What each version frees in addition to its files on the backend.
+    /// The metadata bytes that each version counts for, in addition to its files on the backend.
     row_bytes: u64,
+    /// The bytes without which the write does not fit.
     pub(crate) required: u64,
-    /// Includes headroom.
+    /// The required bytes and the headroom.
     pub(crate) wanted: u64,
     /// Versions removed after this log index stay.
     fence: u64,
 }
 
 impl Need {
+    /// The need for `bytes` and `headroom` to fit on a backend once its garbage is deleted.
     pub(crate) fn on(space: &Space, bytes: u64, headroom: u64, fence: u64) -> Self {
         Self {
             backend: Some(space.backend),
@@ -106,7 +153,8 @@ impl Need {
         }
     }
 
-    /// A disk without space for objects is taken to share its file system with a full data directory.
+    /// The need of a data directory that lacks `shortfall` bytes. If a disk is full too, assumes that the two share a
+    /// file system, so that the disk's garbage and files count.
     pub(crate) fn for_metadata(survey: &[BackendView], shortfall: u64, fence: u64) -> Self {
         let disk = survey
             .iter()
@@ -122,32 +170,44 @@ impl Need {
     }
 }
 
+/// The history that a plan evicts.
 #[derive(Default)]
-pub(crate) struct Evicted {
+pub(crate) struct EvictionPlan {
     pub(crate) cuts: Cuts,
+    /// The bytes that the cuts free.
     pub(crate) bytes: u64,
+    /// The rows that count against the row limit.
     examined: usize,
 }
 
+/// Why a plan is made, which decides how long it may run.
+enum PlanPurpose {
+    /// A request estimates whether the leader can free enough.
+    Estimate,
+    /// The leader will evict by the plan. It ends early if the job is stopped.
+    Evict { stopped: watch::Receiver<bool> },
+}
+
+/// Plans evictions from one view of the state.
 pub(crate) struct Eviction {
     pub(crate) view: View,
     /// The buckets whose history goes first.
     pub(crate) writers: BTreeSet<BucketId>,
-    /// Those that retain anything. Their `bytes` include the uploads of a deleted bucket.
+    /// The buckets that retain versions or bytes. Their `bytes` include the uploads of a deleted bucket.
     histories: Vec<(BucketId, HistoryRecord)>,
-    /// False while a job is paused, or held since a recovery.
+    /// False while the history job is paused or held after a recovery, or while garbage is not collected.
     is_allowed: bool,
     /// Whether the feature level lets a cut stop within a millisecond.
     is_exact: bool,
     incarnation: IncarnationCounter,
     now: ExpiryTime,
-    /// Only earlier removals can be evicted.
-    latest: MillisUtc,
-    /// `None` for a request's estimate.
-    stopped: Option<watch::Receiver<bool>>,
+    /// Removals from this time on stay.
+    evictable_before: MillisUtc,
+    purpose: PlanPurpose,
 }
 
 impl Eviction {
+    /// Reads the local state. `stopped` is the history job's stop signal, or `None` for a request's estimate.
     pub(crate) fn new(
         metadata: &Metadata,
         incarnation: IncarnationCounter,
@@ -167,6 +227,11 @@ impl Eviction {
             && RecoveryHold::on(&view, HISTORY_JOB)?.is_none();
         let is_exact = queries::has_feature(&view, Feature::ExactEviction)?;
         let latest = metadata.agreed_now().max(queries::clock(&view)?);
+        let (purpose, evictable_before) = match stopped {
+            Some(stopped) => (PlanPurpose::Evict { stopped }, latest),
+            // By the time that the leader acts on a request, this millisecond is over.
+            None => (PlanPurpose::Estimate, latest.plus_millis(1)),
+        };
         Ok(Self {
             view,
             writers: BTreeSet::new(),
@@ -175,9 +240,8 @@ impl Eviction {
             is_exact,
             incarnation,
             now: metadata.expiry_now(),
-            // By the time that the leader acts on a request, this millisecond is over.
-            latest: latest.plus_millis(u64::from(stopped.is_none())),
-            stopped,
+            evictable_before,
+            purpose,
         })
     }
 
@@ -198,59 +262,77 @@ impl Eviction {
         if sample.bytes >= need.required || sample.examined < ROWS_PER_ESTIMATE {
             return Ok(sample.bytes >= need.required);
         }
+        // The sample ended at its row limit. Use an upper bound: all unprotected history, on whichever backend.
         let records = self.histories.iter().map(|(_, record)| record);
-        let ordinary = records.filter(|record| !record.is_protected);
-        let most: u64 = ordinary
+        let unprotected = records.filter(|record| !record.is_protected);
+        let upper_bound: u64 = unprotected
             .map(|record| record.bytes + record.versions * ROW_BYTES)
             .sum();
-        Ok(most >= need.required)
+        Ok(upper_bound >= need.required)
     }
 
     /// The cuts that free the wanted bytes, or as many as possible.
-    pub(crate) fn plan(&self, need: &Need) -> Result<Evicted, Fault> {
-        let mut heads = Heads::new();
+    pub(crate) fn plan(&self, need: &Need) -> Result<EvictionPlan, Fault> {
+        // Queue the oldest entry of each bucket.
+        let mut queue = CandidateQueue::new();
         for (bucket, record) in self
             .histories
             .iter()
             .filter(|_| self.is_allowed && need.wanted > 0)
         {
-            self.push_next(&mut heads, *bucket, record.clone(), need.fence)?;
+            self.queue_next(&mut queue, *bucket, record.clone(), need.fence)?;
         }
+
+        // Take entries in the order of eviction.
         let mut dropped = DroppedReferences::default();
-        let mut evicted = Evicted::default();
+        let mut plan = EvictionPlan::default();
         let mut has_cut_writers = false;
-        while evicted.bytes < need.wanted
-            && self.may_continue(&evicted, need)
-            && let Some(((tier, time, bucket), head)) = heads.pop_first()
+        while plan.bytes < need.wanted
+            && self.may_continue(&plan, need)
+            && let Some(((tier, time, bucket), next)) = queue.pop_first()
         {
-            if tier == Tier::Other && has_cut_writers && evicted.bytes >= need.required {
+            // Once the writing buckets have lost history, the others lose none for the headroom alone.
+            if tier == Tier::Other && has_cut_writers && plan.bytes >= need.required {
                 break;
             }
-            evicted.examined += 1;
-            let earlier_bytes = evicted.bytes;
-            let mut extent = Extent::All;
-            if let Some((removal, key, mut record)) = head {
+
+            // Count the bytes that the entry frees, and queue the next one of its bucket.
+            plan.examined += 1;
+            let earlier_bytes = plan.bytes;
+            let mut last_millisecond = LastMillisecond::All;
+            if let Some(NextRemoval {
+                removal,
+                key,
+                mut record,
+            }) = next
+            {
                 if !self.is_in_snapshot(&record, &removal)? {
-                    evicted.bytes += need.row_bytes;
+                    plan.bytes += need.row_bytes;
                     if let Some(backend) = need.backend {
-                        evicted.bytes += dropped.add(&self.view, &removal, &key, backend)?;
+                        plan.bytes += dropped.drop_version(&self.view, &removal, &key, backend)?;
                     }
                 }
-                record.cursor = [&removal.encode_key()[..], &[0]].concat().into();
-                self.push_next(&mut heads, bucket, record, need.fence)?;
+                record.cursor = cursor_after(&removal).into();
+                self.queue_next(&mut queue, bucket, record, need.fence)?;
                 if self.is_exact {
-                    extent = Extent::Through(removal);
+                    last_millisecond = LastMillisecond::Through(removal);
                 }
             } else {
-                self.count_uploads(bucket, need, &mut dropped, &mut evicted)?;
+                self.count_uploads(bucket, need, &mut dropped, &mut plan)?;
             }
-            if evicted.bytes > earlier_bytes {
+
+            // An entry that frees nothing goes only if a later one of its bucket does.
+            if plan.bytes > earlier_bytes {
                 let before = time.plus_millis(1);
-                extend_cut(&mut evicted.cuts, bucket, Cut { before, extent });
+                let cut = Cut {
+                    before,
+                    last_millisecond,
+                };
+                extend_cut(&mut plan.cuts, bucket, cut);
                 has_cut_writers |= tier == Tier::Writing;
             }
         }
-        Ok(evicted)
+        Ok(plan)
     }
 
     /// Adds the bytes of a deleted bucket's open uploads. They all go together, so counting can stop early.
@@ -259,20 +341,20 @@ impl Eviction {
         bucket: BucketId,
         need: &Need,
         dropped: &mut DroppedReferences,
-        evicted: &mut Evicted,
+        plan: &mut EvictionPlan,
     ) -> Result<(), Fault> {
         for row in rows::uploads(&self.view, bucket) {
             let (_, upload) = row?;
             for row in rows::parts(&self.view, upload) {
                 let (_, part) = row?;
-                evicted.examined += 1;
-                evicted.bytes += need.row_bytes;
+                plan.examined += 1;
+                plan.bytes += need.row_bytes;
                 if let Some(backend) = need.backend {
                     for piece in &part.pieces {
-                        evicted.bytes += dropped.add_blob(&self.view, piece.blob, backend)?;
+                        plan.bytes += dropped.drop_blob(&self.view, piece.blob, backend)?;
                     }
                 }
-                if evicted.bytes >= need.wanted || !self.may_continue(evicted, need) {
+                if plan.bytes >= need.wanted || !self.may_continue(plan, need) {
                     return Ok(());
                 }
             }
@@ -280,25 +362,27 @@ impl Eviction {
         Ok(())
     }
 
-    fn may_continue(&self, evicted: &Evicted, need: &Need) -> bool {
-        let Some(stopped) = &self.stopped else {
-            return evicted.examined < ROWS_PER_ESTIMATE;
+    /// Whether the plan may examine another row. Only an estimate is limited before it has the required bytes.
+    fn may_continue(&self, plan: &EvictionPlan, need: &Need) -> bool {
+        let PlanPurpose::Evict { stopped } = &self.purpose else {
+            return plan.examined < ROWS_PER_ESTIMATE;
         };
-        !*stopped.borrow() && (evicted.examined < ROWS_PER_PLAN || evicted.bytes < need.required.max(1))
+        !*stopped.borrow() && (plan.examined < ROWS_PER_PLAN || plan.bytes < need.required.max(1))
     }
 
-    fn push_next(
+    /// Queues the bucket's entry at the cursor of `record`. If that entry must stay, the bucket's cut ends before it.
+    fn queue_next(
         &self,
-        heads: &mut Heads,
+        queue: &mut CandidateQueue,
         bucket: BucketId,
         record: HistoryRecord,
         fence: u64,
     ) -> Result<(), Fault> {
-        let next = history::pending_removals(&self.view, bucket, &record, self.latest, 1)?.pop();
+        let next = history::pending_removals(&self.view, bucket, &record, self.evictable_before, 1)?.pop();
         let (time, is_fenced) = match (&next, &record.deleted) {
             (Some((removal, _)), _) => (removal.time, self.is_fenced(removal, fence)?),
             // A deletion has no log index, but every version of the bucket has passed the fence.
-            (None, Some(deleted)) if deleted.time < self.latest => (deleted.time, false),
+            (None, Some(deleted)) if deleted.time < self.evictable_before => (deleted.time, false),
             (None, _) => return Ok(()),
         };
         let tier = if time < record.expires_before(self.now.timestamp()) {
@@ -310,9 +394,9 @@ impl Eviction {
         } else {
             Tier::Other
         };
-        heads.insert(
+        queue.insert(
             (tier, time, bucket),
-            next.map(|(removal, key)| (removal, key, record)),
+            next.map(|(removal, key)| NextRemoval { removal, key, record }),
         );
         Ok(())
     }
@@ -327,6 +411,7 @@ impl Eviction {
         if self.is_exact {
             return Ok(removal.position > position);
         }
+        // The cut would take the whole millisecond, so no removal in it may be later than the fence.
         has_later_in_millisecond(&self.view, &RemovalKey { position, ..*removal })
     }
 
@@ -338,7 +423,8 @@ impl Eviction {
     }
 }
 
-/// Copies and restored objects share bytes, which only the last reference frees.
+/// Counts the references that a plan has dropped. Copies and restored objects share bytes, which only the last
+/// reference frees.
 #[derive(Default)]
 struct DroppedReferences {
     blobs: BTreeMap<BlobId, u32>,
@@ -346,8 +432,8 @@ struct DroppedReferences {
 }
 
 impl DroppedReferences {
-    /// Drops those of a removed version. Returns the bytes that this frees on a backend.
-    fn add(
+    /// Drops the references of a removed version. Returns the bytes that this frees on a backend.
+    fn drop_version(
         &mut self,
         view: &View,
         removal: &RemovalKey,
@@ -360,21 +446,22 @@ impl DroppedReferences {
         };
         if let Content::Manifest(upload) = object.content
             && let Some(manifest) = queries::manifest(view, upload)?
-            && !drop_one(&mut self.manifests, upload, manifest.references)
+            && !drop_reference(&mut self.manifests, upload, manifest.references)
         {
             return Ok(0);
         }
         let mut freed = 0;
         for span in queries::resolve(view, &object.content, object.size, 0..object.size, usize::MAX)? {
-            freed += self.add_blob(view, span.blob, backend)?;
+            freed += self.drop_blob(view, span.blob, backend)?;
         }
         Ok(freed)
     }
 
-    fn add_blob(&mut self, view: &View, id: BlobId, backend: BackendId) -> Result<u64, Fault> {
+    /// Drops one reference to a blob. Returns its bytes on the backend if that was the last.
+    fn drop_blob(&mut self, view: &View, id: BlobId, backend: BackendId) -> Result<u64, Fault> {
         if let Some(blob) = queries::blob(view, id)?
             && let Some(content) = &blob.content
-            && drop_one(&mut self.blobs, id, blob.references)
+            && drop_reference(&mut self.blobs, id, blob.references)
         {
             let files = blob
                 .replicas
@@ -386,8 +473,8 @@ impl DroppedReferences {
     }
 }
 
-/// Returns whether this was the last reference.
-fn drop_one<K: Ord>(dropped: &mut BTreeMap<K, u32>, id: K, references: u32) -> bool {
+/// Counts one of the `references` to `id` as dropped. Returns whether it was the last.
+fn drop_reference<K: Ord>(dropped: &mut BTreeMap<K, u32>, id: K, references: u32) -> bool {
     if references == 1 {
         return true;
     }
