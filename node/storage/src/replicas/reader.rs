@@ -1,13 +1,41 @@
 //! Reads one piece of a blob, failing over between replicas until every chunk has been verified and returned.
+//!
+//! A piece is a plaintext range of one blob. `BlobReader` opens a `PieceStream` for it, whose decoder verifies and
+//! decrypts the stored bytes chunk by chunk. The decoder holds the position, so the source can change between any two
+//! chunks.
+//!
+//! # States of a stream (`OpenSource`)
+//! - Closed: `next` opens the best candidate (`candidates`) at the decoder's position. It prefers a healthy whole
+//!   replica on site to shards. If a get is late, a second replica may race it (`gets`).
+//! - Replica: a get is open. A stepwise read closes it after each chunk, so that a slow client holds no buffers
+//!   (`stepwise`). A fast client's read takes several chunks at once, and rewinds if the client slows down (`batch`).
+//! - Shards: the stored bytes are assembled from the shards of one erasure coding (`coded`).
+//! - Cache: the plaintext is in memory, and no backend is read (`cached`).
+//!
+//! # Invariant
+//! The stream returns only verified bytes, in order, and returns `None` only after the whole range. Every byte is
+//! returned once, unless the caller rewinds. A read changes no metadata: it only reports a `Suspicion`, which a job
+//! follows up.
+//!
+//! # Failures
+//! A source that fails is closed, and the next candidate continues after the last verified chunk (`failures`).
+//! - A missing or corrupt replica is reported. It may still serve other chunks if every other candidate fails
+//!   (`intact`).
+//! - A transient error queues the replica behind the others, a limited number of times per piece.
+//! - A slow disk is left for a healthy replica, and queued behind the others.
+//! - When no candidate is left, `next` returns `ReadError::Replicas`. The blob may have moved during a long read, so
+//!   the caller can look it up again, call `add_replicas` and continue.
 
 mod batch;
 mod cached;
+mod candidates;
 mod coded;
 mod counters;
 mod error;
 mod failures;
 mod gets;
 mod intact;
+mod recording;
 mod stepwise;
 
 use std::ops::Range;
@@ -23,13 +51,16 @@ use raft_types::records::{Replica, ReplicaState};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use self::candidates::SourceCandidates;
 use self::coded::CodedSource;
 use self::counters::{count_open_failure, count_opened};
 pub(crate) use self::error::{ReadError, ReplicaError};
+use self::failures::RetryAllowance;
+use self::recording::Recording;
+use self::stepwise::StepwiseState;
 use super::attached::{AttachedBackend, Backends};
 use super::cache::ReadCache;
 use super::hedge::HedgeBudget;
-use super::memory_share::MemoryShare;
 use super::pieces::{OpenError, PieceOpener, PieceRead};
 use super::slowness::Stall;
 
@@ -68,43 +99,69 @@ pub struct PieceStream {
     piece: PieceRead,
     decoder: Decoder,
     cipher_time: CipherTime,
-    /// Whole replicas still to be tried, best last.
-    untried: Vec<Replica>,
-    /// Shards of the codings that have not failed, best first.
-    shards: Vec<Replica>,
-    coded: Option<Box<CodedSource>>,
-    tried: Vec<AttemptAddress>,
-    /// The files that failed verification, each with the stored offset of its corrupt chunk.
-    corrupt: Vec<(u64, Replica)>,
-    reopenings: u32,
-    has_second_try: bool,
-    /// Whether each get from a disk fetches one chunk.
-    is_stepwise: bool,
-    /// Set if the caller has reserved only for stepwise gets. Any other source reserves its buffers here.
-    share: Option<MemoryShare>,
-    /// The replica whose get was closed on purpose. If its next get fails, that counts as a broken connection.
-    suspended: Option<AttemptAddress>,
-    /// The rest of the plaintext, if it comes from the cache.
-    cached: Option<Bytes>,
-    /// Collects the stored bytes for the cache.
-    recording: Option<Vec<u8>>,
-    /// The stored offset at which the recording begins.
-    recorded_from: u64,
-    source: Option<Source>,
+    source: OpenSource,
+    candidates: SourceCandidates,
+    retries: RetryAllowance,
+    stepwise: StepwiseState,
+    recording: Recording,
+    /// How long the read has waited for the bodies of whole replicas.
     stall: Stall,
-    last: Option<ReplicaError>,
+    /// The cause to report if every candidate fails.
+    last_error: Option<ReplicaError>,
 }
 
+/// Where the next bytes of a piece come from.
+#[derive(Debug, Default)]
+enum OpenSource {
+    /// The next read opens a candidate.
+    #[default]
+    Closed,
+    Replica(ReplicaSource),
+    Shards(Box<CodedSource>),
+    /// The rest of the plaintext.
+    Cache(Bytes),
+}
+
+impl OpenSource {
+    /// Takes an open replica, and leaves any other source in place.
+    fn take_replica(&mut self) -> Option<ReplicaSource> {
+        match std::mem::take(self) {
+            Self::Replica(source) => Some(source),
+            other => {
+                *self = other;
+                None
+            }
+        }
+    }
+
+    /// Takes open shards, and leaves any other source in place.
+    fn take_shards(&mut self) -> Option<Box<CodedSource>> {
+        match std::mem::take(self) {
+            Self::Shards(source) => Some(source),
+            other => {
+                *self = other;
+                None
+            }
+        }
+    }
+
+    /// Whether this is a replica whose get may be closed after any chunk.
+    fn can_step(&self) -> bool {
+        matches!(self, Self::Replica(source) if source.can_step)
+    }
+}
+
+/// The open get of a whole replica.
 #[derive(Debug)]
-struct Source {
+struct ReplicaSource {
     replica: Replica,
     body: ReadBody,
     /// Stored bytes that have been received but not decoded yet.
     buffered: Bytes,
-    asked: Instant,
+    sent_at: Instant,
     /// Whether the connection may have been idle: it has returned a chunk, or was opened ahead of the read.
     may_have_idled: bool,
-    /// Whether it may be closed after any chunk. Fixed when the get is sent, because its range depends on this.
+    /// Whether the get may be closed after any chunk. Fixed when it is sent, because its range depends on this.
     can_step: bool,
     _memory: Option<Taken>,
 }
@@ -159,33 +216,23 @@ impl BlobReader {
             .decoder(&piece)
             .inspect_err(|error| count_open_failure(&piece, error))?;
         count_opened(&piece);
-        let mut untried = piece.replicas.clone();
+        let mut files = piece.replicas.clone();
         self.backends
-            .read_order(&mut untried, piece.range.end - piece.range.start);
-        let shards = take_shards(&mut untried);
-        untried.reverse();
-        let reader = Arc::clone(self);
+            .read_order(&mut files, piece.range.end - piece.range.start);
+        let mut candidates = SourceCandidates::default();
+        candidates.set_files(files);
         Ok(PieceStream {
-            reader,
+            reader: Arc::clone(self),
             cipher_time: CipherTime::decrypting(piece.content.frame.sealing.is_some()),
-            recorded_from: decoder.map().stored().start,
-            corrupt: Vec::new(),
+            recording: Recording::new(decoder.map().stored().start),
             piece,
             decoder,
-            untried,
-            shards,
-            coded: None,
-            tried: Vec::new(),
-            reopenings: 0,
-            has_second_try: true,
-            is_stepwise: false,
-            share: None,
-            suspended: None,
-            cached: None,
-            recording: None,
-            source: None,
+            source: OpenSource::Closed,
+            candidates,
+            retries: RetryAllowance::default(),
+            stepwise: StepwiseState::default(),
             stall: Stall::default(),
-            last: None,
+            last_error: None,
         })
     }
 
@@ -245,12 +292,13 @@ impl PieceStream {
     /// # Errors
     /// Every replica failed. The bytes already returned are valid.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, ReadError> {
-        if let Some(cached) = &mut self.cached {
+        if let OpenSource::Cache(cached) = &mut self.source {
             return Ok(
                 Some(cached.split_to(cached.len().min(CACHED_PIECE))).filter(|bytes| !bytes.is_empty())
             );
         }
         loop {
+            // Read from shards if they are open, or better than the best whole replica.
             if self.reads_shards() {
                 let next = Box::pin(self.next_from_shards()).await;
                 match next {
@@ -259,44 +307,50 @@ impl PieceStream {
                 }
                 continue;
             }
-            let mut source = match self.source.take() {
+
+            // Otherwise continue with the open replica, or open the next one.
+            let mut source = match self.source.take_replica() {
                 Some(source) => source,
                 None => match self.next_source().await {
                     Ok(Some(source)) => source,
                     Ok(None) => return Ok(None),
-                    Err(_) if !self.shards.is_empty() || self.retry_corrupt() => continue,
+                    // No whole replica is left. Try the shards, and then the files that failed at another chunk.
+                    Err(_) if !self.candidates.shards.is_empty() || self.retry_corrupt() => continue,
                     Err(error) => return Err(error),
                 },
             };
-            match self.advance(&mut source).await {
+
+            // Decode one chunk. The source stays open only if that succeeds.
+            match self.decode_next(&mut source).await {
                 Ok(Some(bytes)) => {
                     source.may_have_idled = true;
-                    self.source = Some(source);
-                    self.end_step();
+                    self.source = OpenSource::Replica(source);
+                    self.close_if_stepwise();
                     raft::failpoint::reach(&["cp_p10"]).await;
                     return Ok(Some(bytes));
                 }
                 Ok(None) => return Ok(None),
-                Err(ReplicaError::Slow) => self.untried.insert(0, source.replica),
-                Err(error) => self.note_break(source, error),
+                Err(ReplicaError::Slow) => self.candidates.try_last(source.replica),
+                Err(error) => self.note_failed_source(source, error),
             }
         }
     }
 
     /// Sends the get before the piece is read. A failure is reported by [`next`](Self::next).
     pub(crate) async fn prefetch(mut self) -> Self {
-        if self.cached.is_none() && self.reads_shards() {
+        if matches!(self.source, OpenSource::Cache(_)) {
+            return self;
+        }
+        if self.reads_shards() {
             Box::pin(self.prefetch_shards()).await;
-        } else if self.cached.is_none() {
+        } else {
             match self.next_source().await {
-                Ok(source) => {
-                    self.source = source.map(|source| Source {
-                        may_have_idled: true,
-                        ..source
-                    });
+                Ok(Some(mut source)) => {
+                    source.may_have_idled = true;
+                    self.source = OpenSource::Replica(source);
                 }
-                Err(ReadError::Replicas { last, .. }) => self.last = last,
-                Err(ReadError::Open(_)) => {}
+                Err(ReadError::Replicas { last, .. }) => self.last_error = last,
+                Ok(None) | Err(ReadError::Open(_)) => {}
             }
         }
         self
@@ -304,7 +358,7 @@ impl PieceStream {
 
     /// Adds newly discovered replicas. Returns whether any of them has not been tried yet.
     pub(crate) fn add_replicas(&mut self, mut replicas: Vec<Replica>) -> bool {
-        let is_new = |replica: &Replica| !self.tried.contains(&replica.address());
+        let is_new = |replica: &Replica| !self.candidates.tried.contains(&replica.address());
         // Decoding from a new shard also needs the shards that were tried.
         let has_new_shard = replicas
             .iter()
@@ -313,59 +367,53 @@ impl PieceStream {
         self.reader
             .backends
             .read_order(&mut replicas, self.piece.range.end - self.piece.range.start);
-        self.shards = take_shards(&mut replicas);
-        replicas.reverse();
-        self.untried = replicas;
-        has_new_shard || !self.untried.is_empty()
+        self.candidates.set_files(replicas);
+        has_new_shard || !self.candidates.queued.is_empty()
     }
 
-    /// The stored range that a new source must provide; `None` when nothing is left to read.
-    fn resume(&mut self) -> Option<Range<u64>> {
+    /// Goes back to the end of the last verified chunk, and returns the stored range that a new source must provide;
+    /// `None` when nothing is left to read.
+    fn resume_range(&mut self) -> Option<Range<u64>> {
         let range = self.decoder.resume()?;
-        if let Some(recording) = &mut self.recording {
-            // Drops what the last source sent beyond its last good chunk.
-            recording.truncate((range.start - self.recorded_from) as usize);
-        }
+        self.recording.truncate_at(range.start);
         Some(range)
     }
 
     /// Decodes until plaintext is available, the range is complete, or the source fails.
-    async fn advance(&mut self, source: &mut Source) -> Result<Option<Bytes>, ReplicaError> {
+    async fn decode_next(&mut self, source: &mut ReplicaSource) -> Result<Option<Bytes>, ReplicaError> {
         loop {
+            // Return a chunk if the received bytes complete one.
             if let Some(bytes) = self
                 .cipher_time
                 .measure(|| self.decoder.push(&mut source.buffered))?
             {
                 return Ok(Some(bytes));
             }
+
+            // Wait for more bytes, unless the disk is found slow and a healthy replica is queued.
             let reader = &self.reader;
-            let leaves = || {
-                self.untried.last().is_some_and(|other| reader.is_healthy(other))
+            let should_leave = || {
+                self.candidates
+                    .best()
+                    .is_some_and(|other| reader.is_healthy(other))
                     && reader
                         .backends
                         .get(source.replica.backend)
                         .is_some_and(|disk| disk.condition.suspect())
             };
-            let next = self.stall.unless(leaves, source.body.next()).await;
+            let next = self.stall.unless(should_leave, source.body.next()).await;
             match next.ok_or(ReplicaError::Slow)? {
                 Some(bytes) => {
                     source.buffered = bytes?;
                     self.stall.credit(source.buffered.len());
                 }
                 None => {
+                    // The body has ended. This fails if it was too short.
                     self.decoder.finish()?;
                     return Ok(None);
                 }
             }
-            if let Some(recording) = &mut self.recording {
-                recording.extend_from_slice(&source.buffered);
-            }
+            self.recording.append(&source.buffered);
         }
     }
-}
-
-fn take_shards(replicas: &mut Vec<Replica>) -> Vec<Replica> {
-    replicas
-        .extract_if(.., |replica| replica.shard.is_some())
-        .collect()
 }

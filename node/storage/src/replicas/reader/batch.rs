@@ -1,13 +1,13 @@
-//! Reads several chunks at once, and takes back those that a client is too slow for.
+//! Reads several chunks at once, and rewinds over those that a slow client has not taken.
 
 use bytes::Bytes;
 
-use super::{PieceStream, ReadError};
+use super::{OpenSource, PieceStream, ReadError};
 
 impl PieceStream {
-    /// Whether an open source has more encrypted chunks, which fit in `bytes` and could be taken back.
+    /// Whether an open source has more encrypted chunks, which fit in `bytes` and could be read again after a rewind.
     pub(crate) fn can_batch(&self, bytes: usize) -> bool {
-        self.source.as_ref().is_some_and(|source| source.can_step)
+        self.source.can_step()
             && self.piece.content.frame.sealing.is_some()
             && !self.decoder.is_complete()
             && self.chunks_in(bytes) > 0
@@ -26,7 +26,7 @@ impl PieceStream {
             match self.next().await {
                 Ok(Some(chunk)) => chunks.push(chunk),
                 Err(ReadError::Replicas { last, .. }) => {
-                    self.last = last;
+                    self.last_error = last;
                     break;
                 }
                 Ok(None) | Err(ReadError::Open(_)) => break,
@@ -35,10 +35,12 @@ impl PieceStream {
         chunks
     }
 
-    /// Continues stepwise, before the last `chunks` chunks. Returns whether the piece allows that.
+    /// Switches to stepwise gets and goes back by `chunks` chunks, so that the caller can free them. Returns `false`,
+    /// and keeps the position, if the piece is compressed or its source cannot be closed.
     pub(crate) fn rewind(&mut self, chunks: usize) -> bool {
         self.set_stepwise(true);
-        let is_closed = self.is_stepwise && self.source.is_none() && self.coded.is_none();
+        let is_closed =
+            self.stepwise.is_on && !matches!(self.source, OpenSource::Replica(_) | OpenSource::Shards(_));
         if is_closed {
             self.decoder.rewind(chunks as u32);
         }

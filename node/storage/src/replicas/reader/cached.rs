@@ -6,7 +6,7 @@ use node_backend::Operation;
 use node_backend::meter::cost;
 use node_crypto::compression::FRAME_LEN;
 
-use super::{BlobReader, PieceStream};
+use super::{BlobReader, OpenSource, PieceStream};
 use crate::replicas::cache::{CacheKey, Fill, Filled};
 use crate::replicas::pieces::{OpenError, PieceOpener, PieceRead};
 
@@ -26,6 +26,8 @@ impl BlobReader {
         let Some(cache) = &self.cache else {
             return Ok(stream);
         };
+
+        // The cache holds whole chunks, or whole frames of a compressed blob, so widen the range to those.
         let piece = &stream.piece;
         let map = *stream.decoder.map();
         let size = piece.content.size;
@@ -37,6 +39,8 @@ impl BlobReader {
             blob: piece.blob,
             range: piece.range.start / unit * unit..piece.range.end.next_multiple_of(unit).min(size),
         };
+
+        // Look in memory, and otherwise let the cache load the range through a second stream.
         let mut cached = cache.in_memory(&key, size);
         if cached.is_none() {
             let chunks = Box::new(self.open(
@@ -49,18 +53,24 @@ impl BlobReader {
             let is_encrypted = piece.content.frame.sealing.is_some();
             cached = Box::pin(cache.load(&key, is_encrypted, |fill| chunks.fill(fill))).await;
         }
+
+        // Credit the get that a hit has saved to the backend that would have served it.
         if cached.as_ref().is_some_and(|cached| cached.is_hit)
             && let Some(account) = stream
-                .untried
-                .last()
-                .or(stream.shards.first())
+                .candidates
+                .best()
+                .or(stream.candidates.shards.first())
                 .and_then(|best| self.backends.account(best.backend))
         {
             account.note_saved(cost(Operation::Get, map.stored().end - map.stored().start));
         }
+
+        // Serve the requested part of the widened range.
         let skip = (piece.range.start - key.range.start) as usize;
         let wanted = skip..skip + (piece.range.end - piece.range.start) as usize;
-        stream.cached = cached.map(|cached| cached.bytes.slice(wanted));
+        if let Some(cached) = cached {
+            stream.source = OpenSource::Cache(cached.bytes.slice(wanted));
+        }
         Ok(stream)
     }
 }
@@ -77,17 +87,17 @@ impl PieceStream {
                     plaintext.extend_from_slice(&bytes);
                 }
             }
-            Fill::Fetch { records } => {
-                self.recording = records.then(|| Vec::with_capacity((stored.end - stored.start) as usize));
-            }
+            Fill::Fetch { records: true } => self.recording.enable((stored.end - stored.start) as usize),
+            Fill::Fetch { records: false } => {}
         }
+        // Read from the replicas whatever has not been decoded yet.
         while let Some(bytes) = self.next().await.ok()? {
             plaintext.extend_from_slice(&bytes);
         }
         Some(Filled {
             plaintext,
-            used_backend: !self.tried.is_empty(),
-            stored: self.recording,
+            used_backend: !self.candidates.tried.is_empty(),
+            stored: self.recording.into_bytes(),
         })
     }
 }

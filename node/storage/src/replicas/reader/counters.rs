@@ -6,7 +6,7 @@ use crate::replicas::pieces::{OpenError, PieceRead};
 use crate::telemetry::sealing::{self, SealingFailure, SealingOperation};
 
 /// The decrypt operation to count for a piece, or `None` if it is unencrypted.
-fn opening(piece: &PieceRead) -> Option<SealingOperation> {
+fn decrypt_operation(piece: &PieceRead) -> Option<SealingOperation> {
     piece.content.frame.sealing.as_ref()?;
     let whole = piece.range == (0..piece.content.size);
     Some(if whole {
@@ -18,14 +18,14 @@ fn opening(piece: &PieceRead) -> Option<SealingOperation> {
 
 pub(super) fn count_opened(piece: &PieceRead) {
     sealing::verifying_read();
-    if let Some(operation) = opening(piece) {
+    if let Some(operation) = decrypt_operation(piece) {
         operation.done();
     }
 }
 
 pub(super) fn count_damage(piece: &PieceRead) {
     sealing::wrong_read();
-    if let Some(operation) = opening(piece) {
+    if let Some(operation) = decrypt_operation(piece) {
         operation.failed(SealingFailure::Damaged);
     }
 }
@@ -38,7 +38,7 @@ pub(super) fn count_open_failure(piece: &PieceRead, error: &OpenError) {
     {
         sealing::unknown_key();
     }
-    if let Some(operation) = opening(piece) {
+    if let Some(operation) = decrypt_operation(piece) {
         operation.failed(SealingFailure::DataKey);
     }
 }

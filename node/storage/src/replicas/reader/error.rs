@@ -35,8 +35,10 @@ pub(crate) enum ReplicaError {
     /// The shards of a coding failed. Each bad shard has been reported.
     #[error(transparent)]
     Shards(#[from] ShardReadError),
+    /// The read left a slow disk for another replica.
     #[error("its disk is slow")]
     Slow,
+    /// The buffers for the source could not be reserved.
     #[error("server.body_memory has too little free to read it")]
     NoMemory,
     /// This node has not attached the backend.
