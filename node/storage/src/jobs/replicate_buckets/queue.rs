@@ -16,7 +16,7 @@ use crate::replication::{Error, Failure, is_retried};
 /// Rows in memory. So an earlier worker can have sent at most the first that many without recording it.
 const WINDOW: usize = 512;
 const PAGE: usize = 128;
-/// Small, so that retries leave most lanes to new versions.
+/// Small, so that retries leave most concurrent sends to new versions.
 const RETRY_PAGE: usize = 8;
 
 /// What sending a version takes.

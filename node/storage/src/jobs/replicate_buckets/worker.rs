@@ -1,7 +1,32 @@
-//! Sends the pending versions of one bucket, and records the results in batches.
+//! Sends the pending versions of one bucket to its destination, and records the results in batches.
 //!
-//! A key's next version waits until the previous one is recorded. After a crash, only the newest version of a key at
-//! the destination is therefore in doubt.
+//! The leader runs one [`Worker`] per bucket. Each version to send has a pending row in the metadata, and the [`Queue`]
+//! holds the first of those rows. The destination is a *peer* (a paired Holdfast bucket) or *plain* (any other store).
+//!
+//! # States
+//!
+//! - **Suspended:** nothing starts, because the job may not run, this side is a standby that sends nothing, or the other
+//!   site lacks the bucket's current policy.
+//! - **Checking:** the worker opens a new [`Link`], which verifies that the destination is reachable and correctly set
+//!   up. A version starts only while the last check is fresh; see [`CheckSchedule`].
+//! - **Sending:** up to [`MAX_SENDS`] keys are in flight. Their results wait in a [`ResultBatch`] to be committed.
+//! - **Idle:** the queue is empty, and the worker waits for a commit.
+//! - **Backing off:** nothing starts until a delay has passed. The worker then checks the destination, and sends one
+//!   version at a time until one succeeds; see [`Backoff`]. A change in [`WakeTriggers`] ends the backoff early.
+//!
+//! # Invariant
+//!
+//! A key's next version waits until the result of the previous one is recorded. After a crash, only the newest version
+//! of a key at the destination is therefore *in doubt*: possibly stored there, although its row is still pending.
+//!
+//! # Failures
+//!
+//! - An error that affects the whole bucket, such as a failed check, starts a backoff. No version is marked as failed.
+//! - An error that affects one version is recorded in its row. [`Retries`](super::retries::Retries) schedules retries.
+//! - An error of unknown scope is a *refusal*. The worker checks the destination and tries the version again, up to
+//!   [`TRIES`] times in all, before it records the failure. Other keys continue unless the check fails.
+//! - If a send panics, a batch cannot be committed or the rules change, the worker drops its link, queue and unrecorded
+//!   results. The rows are still pending, so it loads them again and treats them as in doubt.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,25 +51,29 @@ use crate::jobs::{Shared, next_tick};
 use crate::replicas::{Backends, StoragePolicy};
 use crate::replication::{Error, Link, Scope, Slots, wake_count};
 
-/// Keys in flight, and how many of them may upload large objects. A target allows four times as many.
-const LANES: usize = 32;
-const LARGE_LANES: usize = 4;
+/// Limit on a bucket's concurrent sends, each for another key. The buckets of one target share four times as many.
+const MAX_SENDS: usize = 32;
+/// How many of those sends may upload large objects.
+const MAX_LARGE_SENDS: usize = 4;
 /// Tries of a version while its destination responds to other requests. After that many refusals in a row, each further
 /// version gets one try.
 const TRIES: u32 = 3;
 
 /// The unit of the intervals below, unless the jobs tick faster.
 const TICK: Duration = Duration::from_millis(50);
+/// Interval between two commits of results, unless a batch is due early.
 const RECORD_TICKS: u32 = 4;
+/// How long an idle worker waits for a commit, and a standby between two checks of its primary.
 const IDLE_TICKS: u32 = 20;
-/// Between two checks of the destination. The backoff doubles up to this.
+/// How long a check of the destination stays fresh. The backoff doubles up to this, and then grows more slowly.
 const CHECK_TICKS: u32 = 200;
+/// Interval between two reports of an unchanged backlog to a peer.
 const REPORT_TICKS: u32 = 1200;
 
-/// By target name.
+/// The upload slots of each target, by target name. All workers share them.
 pub(super) type TargetSlots = Mutex<HashMap<String, Arc<Slots>>>;
 
-/// What a worker shares with the job.
+/// The status that a worker shares with the job, and the job's requests to the worker.
 #[derive(Default)]
 pub(super) struct State {
     pub(super) problem: Option<String>,
@@ -52,18 +81,155 @@ pub(super) struct State {
     /// Nothing is under way, and nothing can be started now.
     pub(super) is_settled: bool,
     pub(super) is_retry_requested: bool,
+    /// Versions sent since the job last took this count and `bytes`.
     pub(super) sent: u64,
     pub(super) bytes: u64,
 }
 
-struct Done {
+/// The result to record for one version.
+struct SendOutcome {
     progress: Progress,
+    /// The revisions of the version's attributes when it was read for sending.
     seen: Revisions,
     /// The version's size, if the destination lacked it.
-    added: Option<u64>,
+    added_bytes: Option<u64>,
 }
 
-type Finished = (Task, Result<Done, Error>);
+impl SendOutcome {
+    fn without_sending(progress: Progress) -> Self {
+        Self {
+            progress,
+            seen: Revisions::default(),
+            added_bytes: None,
+        }
+    }
+}
+
+type FinishedSend = (Task, Result<SendOutcome, Error>);
+
+/// When the worker takes its next turn.
+enum NextTurn {
+    /// The next turn may find more to start, so it follows at once unless sends are running.
+    Immediately,
+    AfterWait,
+}
+
+/// Exponential backoff after errors that affect the whole bucket, and the count of refusals.
+struct Backoff {
+    /// The last delay. While it is not zero, versions are sent one at a time.
+    delay: Duration,
+    /// No check or send starts before this time.
+    resume_at: Instant,
+    /// From this time on, another send may start beside a running one, so that a long upload does not block the bucket.
+    overlap_at: Instant,
+    /// The consecutive tries of pending versions that failed although the destination passed its checks.
+    refusals: u32,
+}
+
+impl Backoff {
+    fn is_waiting(&self, now: Instant) -> bool {
+        now < self.resume_at
+    }
+
+    fn allows_concurrent_send(&self) -> bool {
+        self.delay.is_zero() || raft_time::monotonic() >= self.overlap_at
+    }
+
+    /// Whether the destination has refused so many tries in a row that each version gets only one.
+    fn is_refusing(&self) -> bool {
+        self.refusals >= TRIES
+    }
+
+    /// Starts the next, longer wait.
+    fn grow(&mut self, now: Instant, tick: Duration) {
+        self.delay = next_delay(self.delay, tick * 2, tick * CHECK_TICKS);
+        self.resume_at = now + self.delay;
+    }
+
+    /// Allows concurrent sends again, and shortens a running wait to at most one check interval.
+    fn relax(&mut self, tick: Duration) {
+        self.delay = Duration::ZERO;
+        self.resume_at = self.resume_at.min(raft_time::monotonic() + tick * CHECK_TICKS);
+    }
+
+    /// Ends the wait now, and forgets all failures.
+    fn end(&mut self) {
+        self.delay = Duration::ZERO;
+        self.refusals = 0;
+        self.resume_at = raft_time::monotonic();
+    }
+}
+
+/// Decides when the worker checks its destination again.
+struct CheckSchedule {
+    /// The last check is fresh until this time.
+    fresh_until: Instant,
+    /// Whether a site pair watches the destination of this bucket while it is idle, in one request for all buckets.
+    is_watched: bool,
+    /// Whether an operator's request or change awaits a check, even if the bucket is watched.
+    is_woken: bool,
+}
+
+impl CheckSchedule {
+    fn is_fresh(&self, now: Instant) -> bool {
+        now < self.fresh_until
+    }
+
+    /// Whether the destination of `link` is checked even while there is nothing to send. A plain one is not, because a
+    /// provider bills each request.
+    fn checks_while_idle(&self, link: &Link) -> bool {
+        link.peer.is_some() && (!self.is_watched || self.is_woken)
+    }
+
+    /// Requires a new check before the next send.
+    fn expire(&mut self, now: Instant) {
+        self.fresh_until = now;
+    }
+
+    fn record_success(&mut self, tick: Duration) {
+        self.fresh_until = raft_time::monotonic() + tick * CHECK_TICKS;
+        self.is_woken = false;
+    }
+}
+
+/// The inputs that an operator controls. A change in any of them may have removed the cause of a backoff.
+struct WakeTriggers {
+    /// The cluster settings.
+    policy: Arc<StoragePolicy>,
+    /// The bucket's replication round and role.
+    setup: Option<(u64, Option<Role>)>,
+    /// The bucket's [`wake_count`].
+    wakes: u64,
+}
+
+impl WakeTriggers {
+    fn differs_from(&self, other: &Self) -> bool {
+        self.wakes != other.wakes || self.setup != other.setup || !Arc::ptr_eq(&self.policy, &other.policy)
+    }
+}
+
+/// Results that are not committed yet. Each blocks the next version of its key.
+struct ResultBatch {
+    results: Vec<(Task, SendOutcome)>,
+    due_at: Instant,
+}
+
+impl ResultBatch {
+    /// A batch is due early if it is full, blocks a queued version, or has the result of a failed version's retry.
+    fn is_due(&self, queue: &Queue) -> bool {
+        let is_urgent = |task: &Task| queue.has_successor(task) || task.failure.is_some();
+        self.results.len() >= MAX_MARKS
+            || raft_time::monotonic() >= self.due_at
+            || self.results.iter().any(|(task, _)| is_urgent(task))
+    }
+}
+
+/// The last report of the backlog to a peer.
+#[derive(Clone, Copy)]
+struct BacklogReport {
+    sent_at: Instant,
+    pending: u64,
+}
 
 pub(super) struct Worker {
     shared: Shared,
@@ -72,31 +238,20 @@ pub(super) struct Worker {
     tick: Duration,
     targets: Arc<TargetSlots>,
     state: watch::Sender<State>,
+    /// The result of the last successful check. `None` at first, and after [`abandon_work`](Self::abandon_work).
     link: Option<Arc<Link>>,
-    queue: Queue,
-    running: JoinSet<Finished>,
-    running_large: usize,
-    unrecorded: Vec<(Task, Done)>,
-    /// The last backoff. Until a success resets it, versions are sent one at a time.
-    delay: Duration,
-    /// The consecutive tries of pending versions that failed although the destination passed its checks.
-    refusals: u32,
-    /// When a long upload stops being the only one.
-    widen_at: Instant,
-    /// A change of these ends the backoff: the cluster settings, and the bucket's round, role and wake count.
-    policy: Arc<StoragePolicy>,
-    setup: Option<(u64, Option<Role>)>,
-    wakes: u64,
+    /// Whether the metadata shows the destination to be a peer. Unlike `link`, this is known during an outage.
     has_peer: bool,
-    /// Whether a site pair watches the destination of this bucket while it is idle, in one request for all buckets.
-    is_watched: bool,
-    /// Whether an operator's request or change awaits a check, even if the bucket is watched.
-    is_woken: bool,
-    resume_at: Instant,
-    check_at: Instant,
-    record_at: Instant,
-    /// The time of the last report, and the backlog in it.
-    reported: Option<(Instant, u64)>,
+    queue: Queue,
+    running: JoinSet<FinishedSend>,
+    /// How many of the running sends upload large objects.
+    running_large: usize,
+    unrecorded: ResultBatch,
+    backoff: Backoff,
+    checks: CheckSchedule,
+    /// As of the last turn.
+    triggers: WakeTriggers,
+    last_report: Option<BacklogReport>,
 }
 
 impl Worker {
@@ -116,36 +271,45 @@ impl Worker {
             targets: Arc::clone(targets),
             state,
             link: None,
+            has_peer: false,
             queue: Queue::default(),
             running: JoinSet::new(),
             running_large: 0,
-            unrecorded: Vec::new(),
-            delay: Duration::ZERO,
-            refusals: 0,
-            widen_at: now,
-            policy: shared.backends.policy(),
-            setup: None,
-            wakes: 0,
-            has_peer: false,
-            is_watched: false,
-            is_woken: false,
-            resume_at: now,
-            check_at: now,
-            record_at: now,
-            reported: None,
+            unrecorded: ResultBatch {
+                results: Vec::new(),
+                due_at: now,
+            },
+            backoff: Backoff {
+                delay: Duration::ZERO,
+                resume_at: now,
+                overlap_at: now,
+                refusals: 0,
+            },
+            checks: CheckSchedule {
+                fresh_until: now,
+                is_watched: false,
+                is_woken: false,
+            },
+            triggers: WakeTriggers {
+                policy: shared.backends.policy(),
+                setup: None,
+                wakes: 0,
+            },
+            last_report: None,
         }
     }
 
+    /// Alternates between taking a turn and waiting for a send, a commit or a tick, until the job drops the worker.
     pub(super) async fn run(mut self) {
         let mut applied = self.shared.metadata.applied();
         loop {
             applied.mark_unchanged();
             match Box::pin(self.turn()).await {
-                Ok(true) if self.running.is_empty() => continue,
+                Ok(NextTurn::Immediately) if self.running.is_empty() => continue,
                 Ok(_) => {}
                 Err(error) => self.fail_turn(&error),
             }
-            let is_settled = self.running.is_empty() && self.unrecorded.is_empty();
+            let is_settled = self.running.is_empty() && self.unrecorded.results.is_empty();
             self.state.send_modify(|state| state.is_settled = is_settled);
             if self.queue.is_empty() {
                 // Any commit may have queued a version.
@@ -161,130 +325,157 @@ impl Worker {
         }
     }
 
-    /// Returns whether the next turn may find more to start.
-    async fn turn(&mut self) -> Result<bool, Error> {
+    /// Records finished sends and starts new ones. Does not wait for a send.
+    async fn turn(&mut self) -> Result<NextTurn, Error> {
+        // Commit the results, unless they were sent under rules or a grant that no longer apply.
         if let Some(link) = self.link.clone() {
             if link.is_current(&self.shared.metadata.local())? {
-                self.record(&link).await?;
+                self.record_if_due(&link).await?;
             } else {
-                self.reset();
+                self.abandon_work();
             }
         }
-        self.follow_operator()?;
+
+        // Stop here while suspended or backing off.
+        self.wake_on_change()?;
         if pair::is_passive(&self.shared.metadata.local(), self.bucket)? {
-            self.recover();
-            return Ok(false);
+            self.clear_problem();
+            return Ok(NextTurn::AfterWait);
         }
-        let is_unannounced = pair::awaits_catalog(&self.shared.metadata.local(), self.bucket)?;
-        if raft_time::monotonic() < self.resume_at || !self.shared.may_run(JOB) || is_unannounced {
-            return Ok(false);
+        let awaits_catalog = pair::awaits_catalog(&self.shared.metadata.local(), self.bucket)?;
+        if self.backoff.is_waiting(raft_time::monotonic()) || !self.shared.may_run(JOB) || awaits_catalog {
+            return Ok(NextTurn::AfterWait);
         }
+
+        // Check the destination, if that is due.
         let Some(link) = Box::pin(self.checked_link()).await? else {
-            return Ok(false);
+            return Ok(NextTurn::AfterWait);
         };
         let view = self.shared.metadata.local();
-        // The policy may have changed during the check.
+        // The bucket's policy may have changed during the check.
         if pair::awaits_catalog(&view, self.bucket)? {
-            return Ok(false);
+            return Ok(NextTurn::AfterWait);
         }
+
+        // Load pending rows, and start as many sends as the limits allow.
         let site = replication::site(&view, self.bucket)?.unwrap_or_default();
-        let was_checked = raft_time::monotonic() < self.check_at;
+        let is_check_fresh = self.checks.is_fresh(raft_time::monotonic());
         let has_loaded = self.queue.load(&view, self.bucket, &site).await?;
-        // A full standby still takes deletes.
+        // In a site pair, delete markers wait for earlier uploads, unless a full standby has refused one: it still
+        // accepts deletes.
         let holds_markers = site.is_covered()
             && site.pending > 0
             && pair::removal_order(&view, self.bucket)?.refused.is_none();
-        while was_checked
-            && self.running.len() < LANES
-            && (self.delay.is_zero() || self.running.is_empty() || raft_time::monotonic() >= self.widen_at)
-            && let Some(task) = self.queue.take(self.running_large < LARGE_LANES, holds_markers)
-        {
-            self.start(&link, task);
+        if is_check_fresh {
+            self.start_sends(&link, holds_markers);
         }
+
+        // Update the peer and the job.
         if link.peer.is_some() {
-            self.report(&link, &site).await?;
+            self.report_if_due(&link, &site).await?;
         }
         if self.queue.is_empty() {
-            self.recover();
+            self.clear_problem();
         }
-        Ok(has_loaded || !(was_checked || self.queue.is_empty()))
+
+        // An idle worker skips checks, so rows that have just arrived may need one before they can start.
+        let awaits_check = !is_check_fresh && !self.queue.is_empty();
+        Ok(if has_loaded || awaits_check {
+            NextTurn::Immediately
+        } else {
+            NextTurn::AfterWait
+        })
     }
 
-    /// Ends the backoff on request, or after a change that may have removed its cause.
-    fn follow_operator(&mut self) -> Result<(), Error> {
+    /// Ends the backoff on an operator's request, or after a change that may have removed its cause. Also refreshes
+    /// `has_peer` and `is_watched` from the metadata.
+    fn wake_on_change(&mut self) -> Result<(), Error> {
         let view = self.shared.metadata.local();
         let wakes = wake_count(&view, self.bucket)?;
         let site = replication::site(&view, self.bucket)?;
         self.has_peer = site.as_ref().is_some_and(has_peer);
-        self.is_watched = site.as_ref().is_some_and(SiteRecord::is_covered) && pair::accepts_level_9(&view)?;
-        let setup = site.map(|site| (site.round, site.role));
-        let policy = self.shared.backends.policy();
+        self.checks.is_watched =
+            site.as_ref().is_some_and(SiteRecord::is_covered) && pair::accepts_level_9(&view)?;
+        let triggers = WakeTriggers {
+            policy: self.shared.backends.policy(),
+            setup: site.map(|site| (site.round, site.role)),
+            wakes,
+        };
         let is_requested = self
             .state
             .send_if_modified(|state| std::mem::take(&mut state.is_retry_requested));
         if is_requested {
             self.queue.request_retry();
         }
-        if is_requested || wakes != self.wakes || setup != self.setup || !Arc::ptr_eq(&policy, &self.policy) {
-            self.is_woken = true;
-            self.wakes = wakes;
-            self.setup = setup;
-            self.policy = policy;
-            self.end_backoff();
+        if is_requested || triggers.differs_from(&self.triggers) {
+            self.checks.is_woken = true;
+            self.triggers = triggers;
+            self.backoff.end();
             self.queue.retries.end_wait();
         }
         Ok(())
     }
 
-    /// Checks the destination and compares both sides, if that is due. `None` while the destination is our primary.
+    /// Returns the link, after checking the destination if that is due. `None` while this side sends nothing, as when
+    /// the destination is its primary.
     async fn checked_link(&mut self) -> Result<Option<Arc<Link>>, Error> {
-        let skips_peer = self.is_watched && !self.is_woken;
-        // A provider bills each request, so an idle plain destination is left alone.
         if let Some(link) = &self.link
-            && (raft_time::monotonic() < self.check_at
-                || ((link.peer.is_none() || skips_peer) && self.queue.is_empty()))
+            && (self.checks.is_fresh(raft_time::monotonic())
+                || (self.queue.is_empty() && !self.checks.checks_while_idle(link)))
         {
             return Ok(Some(Arc::clone(link)));
         }
         let link = Arc::new(Link::open(&self.shared.gateway, self.bucket).await?);
         if !link.accepts_versions()? {
-            self.reset();
-            self.recover();
-            self.resume_at = raft_time::monotonic() + self.tick * IDLE_TICKS;
+            self.abandon_work();
+            self.clear_problem();
+            self.backoff.resume_at = raft_time::monotonic() + self.tick * IDLE_TICKS;
             return Ok(None);
         }
+        // With a first link, or one to another destination or round, start over from the pending rows.
         if self.link.as_ref().is_none_or(|old| old.goal != link.goal) {
-            // A request can precede the first link.
+            // Keep the retry schedule: an operator may have requested a retry before the first link was open.
             let retries = std::mem::take(&mut self.queue.retries);
-            self.reset();
+            self.abandon_work();
             self.queue.retries = retries;
             if link.site.compared.as_ref() != Some(&link.goal) {
                 link.compare().await?;
             }
             self.queue.expect_doubt(&link.site);
         }
-        self.check_at = raft_time::monotonic() + self.tick * CHECK_TICKS;
-        self.is_woken = false;
+        self.checks.record_success(self.tick);
         self.link = Some(Arc::clone(&link));
         Ok(Some(link))
     }
 
-    /// Abandons everything that is under way. Its rows are still pending.
-    fn reset(&mut self) {
+    /// Drops the link, the queue, the running sends and the unrecorded results. Their rows are still pending.
+    fn abandon_work(&mut self) {
         self.link = None;
         self.running = JoinSet::new();
         self.running_large = 0;
         self.queue = Queue::default();
-        self.unrecorded.clear();
-        self.reported = None;
+        self.unrecorded.results.clear();
+        self.last_report = None;
     }
 
-    fn start(&mut self, link: &Arc<Link>, mut task: Task) {
-        task.is_retry |= self.refusals >= REFUSALS_PER_BACKOFF;
-        self.widen_at = raft_time::monotonic() + self.tick * CHECK_TICKS;
+    fn start_sends(&mut self, link: &Arc<Link>, holds_markers: bool) {
+        while self.running.len() < MAX_SENDS
+            && (self.running.is_empty() || self.backoff.allows_concurrent_send())
+            && let Some(task) = self
+                .queue
+                .take(self.running_large < MAX_LARGE_SENDS, holds_markers)
+        {
+            self.start_send(link, task);
+        }
+    }
+
+    fn start_send(&mut self, link: &Arc<Link>, mut task: Task) {
+        // After many refusals, even a first try must leave the last quarter of the budgets, as a retry does.
+        task.is_retry |= self.backoff.refusals >= REFUSALS_PER_BACKOFF;
+        self.backoff.overlap_at = raft_time::monotonic() + self.tick * CHECK_TICKS;
         let mut targets = self.targets.lock();
         let target = targets.entry(link.destination.target.clone());
-        let target = target.or_insert_with(|| Arc::new(Slots::new(4 * LANES, 4 * LARGE_LANES)));
+        let target = target.or_insert_with(|| Arc::new(Slots::new(4 * MAX_SENDS, 4 * MAX_LARGE_SENDS)));
         let slots = Arc::clone(target);
         self.running_large += usize::from(task.is_large());
         let link = Arc::clone(link);
@@ -295,59 +486,66 @@ impl Worker {
         }));
     }
 
-    fn collect(&mut self, finished: Result<Finished, JoinError>) {
+    /// Handles the result of one send.
+    fn collect(&mut self, finished: Result<FinishedSend, JoinError>) {
         if let Ok((task, _)) = &finished {
             self.running_large -= usize::from(task.is_large());
         }
         match finished {
-            Ok((task, Ok(done))) => {
-                if let Progress::Sent(_) = done.progress {
-                    self.count(done.added.unwrap_or(0));
-                    if self.is_refusing() {
+            Ok((task, Ok(outcome))) => {
+                if let Progress::Sent(_) = outcome.progress {
+                    self.count_sent(outcome.added_bytes.unwrap_or(0));
+                    if self.backoff.is_refusing() {
                         self.queue.retries.end_wait();
                     }
-                    self.refusals = 0;
-                    self.recover();
+                    self.backoff.refusals = 0;
+                    self.clear_problem();
                 }
-                self.unrecorded.push((task, done));
+                self.unrecorded.results.push((task, outcome));
             }
-            Ok((task, Err(error))) => self.fail(task, &error),
+            Ok((task, Err(error))) => self.fail_send(task, &error),
             Err(panic) => {
-                self.reset();
+                self.abandon_work();
                 self.back_off(&panic.into());
             }
         }
     }
 
-    fn fail(&mut self, mut task: Task, error: &Error) {
+    fn fail_send(&mut self, mut task: Task, error: &Error) {
+        // An outage does not count as a try of this version.
         if error.scope == Scope::Bucket {
             self.queue.repeat(task, Duration::ZERO);
             return self.back_off(error);
         }
+
+        // After a refusal, try again, unless the version's row already has a failure.
         task.tries += 1;
         if error.scope != Scope::Version && task.failure.is_none() {
             self.count_refusal(&task);
-            if task.tries < TRIES && !self.is_refusing() {
+            if task.tries < TRIES && !self.backoff.is_refusing() {
                 // Only this key waits, unless the check finds an outage.
-                self.check_at = raft_time::monotonic();
+                self.checks.expire(raft_time::monotonic());
                 let delay = self.tick * 2 * task.tries;
                 return self.queue.repeat(task, delay);
             }
         }
+
+        // Record the failure, unless the row already has the same one.
         let mut reason = error.to_string();
         reason.truncate(reason.floor_char_boundary(MAX_TEXT));
         if task.failure.as_ref() == Some(&reason) {
             return self.queue.finish(task, &Progress::Failed(reason), None);
         }
-        self.unrecorded
-            .push((task, Done::without_sending(Progress::Failed(reason))));
+        let outcome = SendOutcome::without_sending(Progress::Failed(reason));
+        self.unrecorded.results.push((task, outcome));
     }
 
     fn fail_turn(&mut self, error: &Error) {
-        self.refusals = 0;
-        // A peer that returns, or waits to be promoted, cannot wake this site. Checking a peer spends no budget.
+        self.backoff.refusals = 0;
+        // Cap the delay for a peer: it cannot wake this site when it returns or waits to be promoted, and checking it
+        // spends no budget.
         if self.has_peer {
-            self.delay = self.delay.min(self.tick * CHECK_TICKS);
+            self.backoff.delay = self.backoff.delay.min(self.tick * CHECK_TICKS);
         }
         self.back_off(error);
     }
@@ -355,98 +553,82 @@ impl Worker {
     fn count_refusal(&mut self, task: &Task) {
         let now = raft_time::monotonic();
         // Tries that were in flight at an earlier failure may have the same cause.
-        if now < self.resume_at || (task.tries == 1 && now >= self.check_at) {
+        if self.backoff.is_waiting(now) || (task.tries == 1 && !self.checks.is_fresh(now)) {
             return;
         }
-        // An outage is over, and one bad key must not prolong its backoff.
-        self.delay = Duration::ZERO;
-        self.refusals += 1;
-        if self.refusals.is_multiple_of(REFUSALS_PER_BACKOFF) {
-            self.check_at = now;
+        // The destination has passed a check, so any outage is over. One bad key must not prolong its backoff.
+        self.backoff.delay = Duration::ZERO;
+        self.backoff.refusals += 1;
+        if self.backoff.refusals.is_multiple_of(REFUSALS_PER_BACKOFF) {
+            self.checks.expire(now);
         }
     }
 
-    fn is_refusing(&self) -> bool {
-        self.refusals >= TRIES
-    }
-
-    async fn record(&mut self, link: &Link) -> Result<(), Error> {
-        let is_due = self.unrecorded.len() >= MAX_MARKS
-            || raft_time::monotonic() >= self.record_at
-            || self
-                .unrecorded
-                .iter()
-                .any(|(task, _)| self.queue.has_successor(task) || task.failure.is_some());
-        if !is_due || self.unrecorded.is_empty() {
+    /// Commits the unrecorded results, which lets the next version of each key start.
+    async fn record_if_due(&mut self, link: &Link) -> Result<(), Error> {
+        if !self.unrecorded.is_due(&self.queue) || self.unrecorded.results.is_empty() {
             return Ok(());
         }
-        let marks = Vec::from_iter(self.unrecorded.iter().map(|(task, done)| Mark {
+        let marks = Vec::from_iter(self.unrecorded.results.iter().map(|(task, outcome)| Mark {
             key: task.key.clone(),
             version: task.version,
-            seen: done.seen,
-            progress: done.progress.clone(),
+            seen: outcome.seen,
+            progress: outcome.progress.clone(),
         }));
-        link.mark(&marks).await.inspect_err(|_| self.reset())?;
-        self.record_at = raft_time::monotonic() + self.tick * RECORD_TICKS;
-        for (task, done) in self.unrecorded.drain(..) {
-            // A change of attributes can requeue a version ahead of failed ones.
-            let was_in_order = done.added.is_some() && done.seen == Revisions::default();
-            let added = match &done.progress {
+        link.mark(&marks).await.inspect_err(|_| self.abandon_work())?;
+        self.unrecorded.due_at = raft_time::monotonic() + self.tick * RECORD_TICKS;
+        for (task, outcome) in self.unrecorded.results.drain(..) {
+            // Pass the remote id on to the key's next version only after a first upload with unchanged attributes. A
+            // change of attributes can requeue a version ahead of failed ones.
+            let was_in_order = outcome.added_bytes.is_some() && outcome.seen == Revisions::default();
+            let added = match &outcome.progress {
                 Progress::Sent(id) if was_in_order => Some(id.clone()),
                 _ => None,
             };
-            self.queue.finish(task, &done.progress, added);
+            self.queue.finish(task, &outcome.progress, added);
         }
         Ok(())
     }
 
-    async fn report(&mut self, link: &Link, site: &SiteRecord) -> Result<(), Error> {
-        let is_due = self.reported.is_none_or(|(time, pending)| {
-            let ticks = if pending == site.pending {
-                REPORT_TICKS
-            } else {
-                CHECK_TICKS
-            };
-            time.age() >= self.tick * ticks && (pending != site.pending || !self.is_watched)
+    /// Reports the backlog to a peer. An unchanged backlog is repeated less often, and never if the bucket is watched.
+    async fn report_if_due(&mut self, link: &Link, site: &SiteRecord) -> Result<(), Error> {
+        let is_due = self.last_report.is_none_or(|last| {
+            let has_changed = last.pending != site.pending;
+            let ticks = if has_changed { CHECK_TICKS } else { REPORT_TICKS };
+            last.sent_at.age() >= self.tick * ticks && (has_changed || !self.checks.is_watched)
         });
         if is_due {
-            self.reported = Some((raft_time::monotonic(), site.pending));
+            self.last_report = Some(BacklogReport {
+                sent_at: raft_time::monotonic(),
+                pending: site.pending,
+            });
             link.report().await?;
         }
         Ok(())
     }
 
-    /// Starts nothing for an exponentially growing time, and then checks the destination first.
+    /// Starts a backoff unless one is running, requires a check after it, and shows the error in the job's status.
     fn back_off(&mut self, error: &Error) {
         let now = raft_time::monotonic();
-        if now >= self.resume_at {
-            // An error about one version may name its key.
-            if self.delay.is_zero() && error.scope != Scope::Version {
+        if !self.backoff.is_waiting(now) {
+            // Log only the first failure. An error about one version is not logged, because it may name the key.
+            if self.backoff.delay.is_zero() && error.scope != Scope::Version {
                 tracing::warn!(bucket = self.name.as_str(), %error, "bucket replication failed; will retry");
             }
-            self.delay = next_delay(self.delay, self.tick * 2, self.tick * CHECK_TICKS);
-            self.resume_at = now + self.delay;
+            self.backoff.grow(now, self.tick);
         }
-        self.check_at = now;
+        self.checks.expire(now);
         self.state
             .send_modify(|state| state.problem = Some(error.to_string()));
     }
 
-    fn end_backoff(&mut self) {
-        self.delay = Duration::ZERO;
-        self.refusals = 0;
-        self.resume_at = raft_time::monotonic();
-    }
-
-    fn recover(&mut self) {
-        self.delay = Duration::ZERO;
-        self.resume_at = self
-            .resume_at
-            .min(raft_time::monotonic() + self.tick * CHECK_TICKS);
+    /// Called after a successful send, and when there is nothing to send.
+    fn clear_problem(&mut self) {
+        self.backoff.relax(self.tick);
         self.state.send_modify(|state| state.problem = None);
     }
 
-    fn count(&self, bytes: u64) {
+    fn count_sent(&self, bytes: u64) {
         metrics::counter!(names::BUCKET_REPLICATION_SENT, "bucket" => self.name.clone()).increment(1);
         metrics::counter!(names::BUCKET_REPLICATION_BYTES, "bucket" => self.name.clone()).increment(bytes);
         self.state.send_modify(|state| {
@@ -456,25 +638,16 @@ impl Worker {
     }
 }
 
-impl Done {
-    fn without_sending(progress: Progress) -> Self {
-        Self {
-            progress,
-            seen: Revisions::default(),
-            added: None,
-        }
-    }
-}
-
 /// Whether the destination is known to be another Holdfast.
 pub(super) fn has_peer(site: &SiteRecord) -> bool {
     site.role.is_some() || site.compared.as_ref().is_some_and(|last| last.instance.is_some())
 }
 
-async fn send(link: &Link, backends: &Backends, task: &Task, target: &Slots) -> Result<Done, Error> {
+/// Sends one version, or its removal if the version no longer exists.
+async fn send(link: &Link, backends: &Backends, task: &Task, target: &Slots) -> Result<SendOutcome, Error> {
     let Some(mut item) = link.read(task.key.clone(), task.version).await? else {
         let progress = Box::pin(link.send_removal(&task.key, task.version)).await?;
-        return Ok(Done::without_sending(progress));
+        return Ok(SendOutcome::without_sending(progress));
     };
     if task.is_retry
         && item.size() > 0
@@ -486,10 +659,10 @@ async fn send(link: &Link, backends: &Backends, task: &Task, target: &Slots) -> 
     item.is_in_doubt = task.is_in_doubt;
     item.follows.clone_from(&task.follows);
     let _slot = target.take(item.size()).await;
-    Ok(Done {
+    Ok(SendOutcome {
         progress: link.send(&item).await?,
         seen: item.tracked.revisions,
-        added: item.tracked.remote.is_none().then_some(item.size()),
+        added_bytes: item.tracked.remote.is_none().then_some(item.size()),
     })
 }
 
@@ -512,16 +685,16 @@ mod tests {
         worker.tick = Duration::from_secs(60);
         let error = Error::new(Scope::Bucket, "unreachable");
         for ticks in [2, 4, 8] {
-            worker.resume_at = raft_time::monotonic();
+            worker.backoff.resume_at = raft_time::monotonic();
             worker.back_off(&error);
-            assert_eq!(worker.delay, worker.tick * ticks);
+            assert_eq!(worker.backoff.delay, worker.tick * ticks);
         }
         for bucket in [BucketId(2), worker.bucket] {
-            assert!(worker.resume_at > raft_time::monotonic());
+            assert!(worker.backoff.resume_at > raft_time::monotonic());
             world.metadata.execute(wake_command(bucket)).await.unwrap();
-            worker.follow_operator().unwrap();
+            worker.wake_on_change().unwrap();
         }
-        assert!(worker.resume_at <= raft_time::monotonic());
+        assert!(worker.backoff.resume_at <= raft_time::monotonic());
         drop(worker);
         world.shutdown().await;
     }
@@ -536,9 +709,9 @@ mod tests {
                 ..SiteRecord::default()
             };
             worker.has_peer = has_peer(&site);
-            worker.delay = LONGEST_DELAY;
+            worker.backoff.delay = LONGEST_DELAY;
             worker.fail_turn(&Error::new(Scope::Bucket, "unreachable"));
-            assert_eq!(worker.delay < Duration::from_secs(15), role.is_some());
+            assert_eq!(worker.backoff.delay < Duration::from_secs(15), role.is_some());
         }
         world.shutdown().await;
     }
