@@ -1,7 +1,31 @@
 //! The `rebalance` job: walks the blob table once per run and moves replicas towards the target distribution.
 //!
-//! A move is a repair task under [`Policy::moving`](node_planner::repair::Policy::moving), so it is paced, verified and
-//! committed like a drain.
+//! The planner's [`Balance`] knows how far each backend is from its target, and chooses at most one move per blob. This
+//! module feeds it the blobs in batches, and starts the moves. Each [`Tier`] of backends is balanced on its own.
+//!
+//! # States
+//!
+//! The state is a [`Progress`] in the job's row, so that a run survives a restart or a change of leader.
+//!
+//! - **Idle:** no run is requested, and none is due by the interval.
+//! - **Due:** a run starts if the imbalance has reached the threshold. Otherwise it counts as finished at once.
+//! - **Running:** each batch is planned, started at the configured rate, awaited and counted. The run finishes when
+//!   nothing is left to move or the table ends. A scheduled run also finishes when its schedule is turned off.
+//! - **Interrupted:** the node stops or no longer leads, the job is paused, or the repair safety stop is active. The row
+//!   still says `running`, so the run resumes from the saved position, whatever the imbalance is by then.
+//!
+//! # Invariant
+//!
+//! A move never reduces a blob's redundancy. It is a repair task under
+//! [`Policy::moving`](node_planner::repair::Policy::moving), which treats the source as draining: the old replica is
+//! removed only after the new one is verified. Blobs that await repair are not moved.
+//!
+//! # Failures
+//!
+//! If a copy fails, the replica stays on its source, the move counts as an error, and the run goes on to later blobs. A
+//! move that a budget does not allow is skipped. If the metadata cannot be read or saved, the step fails, and the next
+//! one resumes from the saved position. Repeating a batch is harmless, because every batch is planned from the
+//! backends' current counters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +38,9 @@ use node_planner::{Availability, RoutingStrategy};
 use raft::View;
 use raft_machine::{Fault, queries};
 use raft_time::Age as _;
-use raft_types::BackendId;
 use raft_types::current::Feature;
-use raft_types::records::Counts;
+use raft_types::records::{BlobRecord, Counts};
+use raft_types::{BackendId, BlobId};
 use tokio::sync::watch;
 use tokio::time::sleep_until;
 
@@ -42,7 +66,7 @@ pub struct RebalancePlan {
 }
 
 impl RebalancePlan {
-    /// Backends that are cordoned, draining or down neither give nor take.
+    /// Plans with the configured strategy. Backends that are cordoned, draining or down are neither source nor target.
     pub fn new(backends: &Backends, tables: &View) -> Result<Self, Fault> {
         Self::with_strategy(backends, tables, backends.policy().maintenance.rebalance.strategy)
     }
@@ -61,7 +85,7 @@ impl RebalancePlan {
         let has_classes = queries::has_feature(tables, Feature::ErasureCoding)?;
         let mut groups = Vec::new();
         for tier in tiers(&policy, names, has_classes) {
-            groups.push(balance_of(&tier, &survey, strategy));
+            groups.push(tier_balance(&tier, &survey, strategy));
         }
         Ok(Self {
             balance: Balance::of_groups(groups),
@@ -71,10 +95,11 @@ impl RebalancePlan {
     }
 }
 
-fn balance_of(tier: &Tier, survey: &[BackendView], strategy: RoutingStrategy) -> Balance {
+/// The distance of each usable backend in `tier` from its target.
+fn tier_balance(tier: &Tier, survey: &[BackendView], strategy: RoutingStrategy) -> Balance {
     let mut loads = Vec::new();
     let mut bytes = 0_u64;
-    let mut uses_capacity = false;
+    let mut uses_disk_capacity = false;
     for view in survey
         .iter()
         .filter(|view| tier.backends.contains(&view.row.name))
@@ -83,7 +108,7 @@ fn balance_of(tier: &Tier, survey: &[BackendView], strategy: RoutingStrategy) ->
         let stored = view.counters.stored_bytes;
         bytes += stored;
         if view.is_open() && candidate.availability != Availability::Down {
-            uses_capacity |= candidate.quota != view.quota;
+            uses_disk_capacity |= candidate.quota != view.quota;
             loads.push(Load {
                 backend: candidate.backend,
                 stored,
@@ -91,6 +116,7 @@ fn balance_of(tier: &Tier, survey: &[BackendView], strategy: RoutingStrategy) ->
             });
         }
     }
+    // A backend can hold at most one replica of every blob.
     let ceiling = bytes.div_ceil(tier.factor.max(1).into());
     let mut balance = Balance::new(strategy, &loads, ceiling);
     // Large disks differ by little in utilization even if one is empty, so compare with the fullest.
@@ -99,10 +125,31 @@ fn balance_of(tier: &Tier, survey: &[BackendView], strategy: RoutingStrategy) ->
             .map_or(1.0, |quota| load.stored as f64 / quota.max(1) as f64)
     };
     let fullest = loads.iter().map(utilization).fold(0.0, f64::max);
-    if uses_capacity && strategy == RoutingStrategy::Spread && fullest > 0.0 {
+    if uses_disk_capacity && strategy == RoutingStrategy::Spread && fullest > 0.0 {
         balance.imbalance /= fullest;
     }
     balance
+}
+
+/// How a call of [`Rebalance::run`] ended.
+enum RunOutcome {
+    Finished,
+    /// A later step resumes the run.
+    Interrupted,
+}
+
+/// One page of the blob table, with the balance and the rate limit that apply to its moves.
+struct MoveBatch {
+    blobs: Vec<(BlobId, BlobRecord)>,
+    balance: Balance,
+    bytes_per_sec: Option<u64>,
+}
+
+/// A move that was handed to the worker pool.
+struct StartedMove {
+    blob: BlobId,
+    to: BackendId,
+    bytes: u64,
 }
 
 #[derive(Debug)]
@@ -134,17 +181,13 @@ impl Job for Rebalance {
         let pass = Arc::new(self.shared.begin_pass(JobId::Rebalance, None));
         if !progress.running && self.plan()?.balance.imbalance < settings.threshold {
             metrics::counter!(names::REBALANCE_SKIPPED, "reason" => "threshold").increment(1);
-        } else if self.run(&mut progress, &pass, turn.stopped.clone()).await? {
-            metrics::counter!(names::REBALANCE_RUNS, "strategy" => self.strategy(), "status" => "success")
-                .increment(1);
-            tracing::info!(
-                replicas = progress.replicas,
-                bytes = progress.bytes,
-                "rebalancing finished"
-            );
         } else {
-            return Ok(());
+            match self.run(&mut progress, &pass, turn.stopped.clone()).await? {
+                RunOutcome::Interrupted => return Ok(()),
+                RunOutcome::Finished => self.report_finished(&progress),
+            }
         }
+        // Whether skipped or finished, the next run starts at the beginning of the table.
         pass.set_remaining(0);
         metrics::gauge!(names::REBALANCE_PENDING).set(0.0);
         progress.set_after(None);
@@ -174,7 +217,7 @@ impl Rebalance {
         self.shared.backends.policy().maintenance
     }
 
-    fn strategy(&self) -> &'static str {
+    fn strategy_label(&self) -> &'static str {
         match self.settings().rebalance.strategy {
             RoutingStrategy::Pack => "pack",
             RoutingStrategy::Spread => "spread",
@@ -185,84 +228,137 @@ impl Rebalance {
         RebalancePlan::new(&self.shared.backends, &self.shared.metadata.local())
     }
 
-    /// Returns `false` if the run was interrupted and is to be resumed.
+    /// Starts or resumes a run, and processes batches until the run is finished or interrupted.
     async fn run(
         &mut self,
         progress: &mut Progress,
         pass: &Arc<Pass>,
         mut stopped: watch::Receiver<bool>,
-    ) -> Result<bool, JobError> {
-        let mut saved = raft_time::monotonic();
-        if !std::mem::replace(&mut progress.running, true) {
-            tracing::info!(strategy = self.strategy(), "rebalancing started");
+    ) -> Result<RunOutcome, JobError> {
+        let mut saved_at = raft_time::monotonic();
+        if !progress.running {
+            progress.running = true;
+            tracing::info!(strategy = self.strategy_label(), "rebalancing started");
             progress.save(&self.shared, JobId::Rebalance).await?;
         }
         while self.pool.context.may_run() {
-            let settings = self.settings().rebalance;
-            // Every batch plans from the counters, so that failed moves and client writes are accounted for.
-            let RebalancePlan {
-                mut balance,
-                mean_bytes,
-                ..
-            } = self.plan()?;
-            let pending = balance.bytes_to_move().div_ceil(mean_bytes);
-            pass.set_remaining(pending);
-            metrics::gauge!(names::REBALANCE_PENDING).set(pending as f64);
-            let blobs = self
-                .shared
-                .blobs_after(progress.after(), settings.batch_size)
+            let Some(mut batch) = self.plan_batch(progress, pass).await? else {
+                return Ok(RunOutcome::Finished);
+            };
+            let moves = self
+                .start_moves(&mut batch, progress.requested, pass, &mut stopped)
                 .await?;
-            if pending == 0 || blobs.is_empty() || !(progress.requested || settings.interval.is_some()) {
-                return Ok(true);
-            }
-            let policies = self.pool.context.policies(&self.shared.metadata.local())?;
-            let mut moves = Vec::new();
-            for (blob, record) in &blobs {
-                let allows = |step: Move, stored| {
-                    self.shared.backends.accepts_size(step.to, stored)
-                        && self.affords(step, stored, progress.requested, pass)
-                };
-                if Lane::of(record) == Lane::Walk
-                    && self.pool.context.may_run()
-                    && let Some((step, stored)) = balance.choose_for(policies.of(record), record, allows)
-                {
-                    let rate = settings.bytes_per_sec.map_or(f64::INFINITY, |rate| rate as f64);
-                    let next = raft_time::monotonic() + Duration::from_secs_f64(stored as f64 / rate);
-                    self.pool.start_move(*blob, step, pass).await;
-                    moves.push((*blob, step, stored));
-                    if rate.is_finite() {
-                        tokio::select! {
-                            () = sleep_until(next.into()) => {}
-                            _ = stopped.wait_for(|stopped| *stopped) => {}
-                        }
-                    }
-                }
-            }
             self.pool.finish().await;
-            for (blob, step, stored) in &moves {
-                let record = queries::blob(&self.shared.metadata.local(), *blob)?;
-                let is_moved = record
-                    .is_some_and(|record| record.replicas.iter().any(|replica| replica.backend == step.to));
-                let strategy = self.strategy();
-                let status = if is_moved { "success" } else { "error" };
-                metrics::counter!(names::REBALANCE_MOVED, "strategy" => strategy, "status" => status)
-                    .increment(1);
-                if is_moved {
-                    metrics::counter!(names::REBALANCE_BYTES, "strategy" => strategy).increment(*stored);
-                    (progress.replicas, progress.bytes) = (progress.replicas + 1, progress.bytes + stored);
-                }
-            }
+            self.count_results(&moves, progress)?;
+
+            // Save the position. An interrupted batch may have skipped blobs, so it does not advance the position.
             if self.pool.context.may_run() {
-                progress.set_after(blobs.last().map(|(blob, _)| *blob));
+                progress.set_after(batch.blobs.last().map(|(blob, _)| *blob));
             }
-            if !moves.is_empty() || saved.age() >= SAVE_INTERVAL {
+            if !moves.is_empty() || saved_at.age() >= SAVE_INTERVAL {
                 progress.save(&self.shared, JobId::Rebalance).await?;
-                saved = raft_time::monotonic();
+                saved_at = raft_time::monotonic();
             }
             // Leaves CPU to clients while nothing moves.
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        Ok(false)
+        Ok(RunOutcome::Interrupted)
+    }
+
+    /// Publishes the estimate of the remaining moves, and reads the next blobs. `None` if the run is finished.
+    async fn plan_batch(&self, progress: &Progress, pass: &Pass) -> Result<Option<MoveBatch>, JobError> {
+        let settings = self.settings().rebalance;
+        // Every batch plans from the counters, so that failed moves and client writes are accounted for.
+        let plan = self.plan()?;
+        let pending = plan.balance.bytes_to_move().div_ceil(plan.mean_bytes);
+        pass.set_remaining(pending);
+        metrics::gauge!(names::REBALANCE_PENDING).set(pending as f64);
+        let blobs = self
+            .shared
+            .blobs_after(progress.after(), settings.batch_size)
+            .await?;
+        let is_wanted = progress.requested || settings.interval.is_some();
+        if pending == 0 || blobs.is_empty() || !is_wanted {
+            return Ok(None);
+        }
+        Ok(Some(MoveBatch {
+            blobs,
+            balance: plan.balance,
+            bytes_per_sec: settings.bytes_per_sec,
+        }))
+    }
+
+    /// Starts a repair task for each blob that has a useful move, no faster than the rate limit.
+    async fn start_moves(
+        &mut self,
+        batch: &mut MoveBatch,
+        requested: bool,
+        pass: &Arc<Pass>,
+        stopped: &mut watch::Receiver<bool>,
+    ) -> Result<Vec<StartedMove>, JobError> {
+        let policies = self.pool.context.policies(&self.shared.metadata.local())?;
+        let rate = batch.bytes_per_sec.map_or(f64::INFINITY, |rate| rate as f64);
+        let mut moves = Vec::new();
+        for (blob, record) in &batch.blobs {
+            // The other lanes list suspect and under-replicated blobs, which are left to the `repair` job.
+            if Lane::of(record) != Lane::Walk || !self.pool.context.may_run() {
+                continue;
+            }
+            let allows = |step: Move, bytes: u64| {
+                self.shared.backends.accepts_size(step.to, bytes)
+                    && self.affords(step, bytes, requested, pass)
+            };
+            let Some((step, bytes)) = batch.balance.choose_for(policies.of(record), record, allows) else {
+                continue;
+            };
+            let next_start = raft_time::monotonic() + Duration::from_secs_f64(bytes as f64 / rate);
+            self.pool.start_move(*blob, step, pass).await;
+            moves.push(StartedMove {
+                blob: *blob,
+                to: step.to,
+                bytes,
+            });
+            if rate.is_finite() {
+                tokio::select! {
+                    () = sleep_until(next_start.into()) => {}
+                    _ = stopped.wait_for(|stopped| *stopped) => {}
+                }
+            }
+        }
+        Ok(moves)
+    }
+
+    /// Adds ended moves to the metrics and to `progress`. A move has succeeded if the blob's row lists its target.
+    fn count_results(&self, moves: &[StartedMove], progress: &mut Progress) -> Result<(), Fault> {
+        for started in moves {
+            let record = queries::blob(&self.shared.metadata.local(), started.blob)?;
+            let is_moved = record.is_some_and(|record| {
+                record
+                    .replicas
+                    .iter()
+                    .any(|replica| replica.backend == started.to)
+            });
+            let strategy = self.strategy_label();
+            let status = if is_moved { "success" } else { "error" };
+            metrics::counter!(names::REBALANCE_MOVED, "strategy" => strategy, "status" => status)
+                .increment(1);
+            if is_moved {
+                metrics::counter!(names::REBALANCE_BYTES, "strategy" => strategy).increment(started.bytes);
+                progress.replicas += 1;
+                progress.bytes += started.bytes;
+            }
+        }
+        Ok(())
+    }
+
+    fn report_finished(&self, progress: &Progress) {
+        metrics::counter!(names::REBALANCE_RUNS, "strategy" => self.strategy_label(), "status" => "success")
+            .increment(1);
+        tracing::info!(
+            replicas = progress.replicas,
+            bytes = progress.bytes,
+            "rebalancing finished"
+        );
     }
 
     /// A requested run may use what is left of the budgets, a scheduled one only the housekeeping share.
