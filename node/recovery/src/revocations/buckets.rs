@@ -9,7 +9,7 @@ use raft_types::current::Table;
 use raft_types::records::{AclGrant, BucketRecord, ObjectRecord, VersionEntry};
 use raft_types::{BucketId, BucketName, PrincipalName};
 
-use super::Comparison;
+use super::comparison::StateComparison;
 use crate::rebuild::RebuildError;
 use crate::rebuild::history::same_version;
 
@@ -20,7 +20,7 @@ fn grants(object: &ObjectRecord) -> &[AclGrant] {
     object.attributes().map_or(&[], |attributes| &attributes.grants)
 }
 
-impl Comparison<'_> {
+impl StateComparison<'_> {
     /// The same bucket in the later state, under any name. Two branches of history can give one id to different buckets.
     pub(super) fn later_bucket(
         &self,
@@ -31,7 +31,7 @@ impl Comparison<'_> {
         Ok(later.filter(|later| later.created == record.created))
     }
 
-    pub(super) fn owners(&mut self) -> Result<(), RebuildError> {
+    pub(super) fn carry_owners(&mut self) -> Result<(), RebuildError> {
         let view = self.draft.view();
         for (bucket, mut record) in queries::live_and_deleted_buckets(&view)? {
             // Unlike a policy, an owner also applies under another name.
@@ -47,7 +47,7 @@ impl Comparison<'_> {
                     .revoked
                     .insert(format!("{what}; its owner stays {}", later.owner));
                 record.owner = later.owner;
-            } else if self.may_have_changed(Table::Buckets, 0)? {
+            } else if self.may_be_theirs(Table::Buckets, 0)? {
                 self.report.revoked.insert(format!("{what} or {}", later.owner));
                 self.report.warnings.insert(format!(
                     "both histories may have changed the owner of bucket {name}, so it has none; name one with \
@@ -64,7 +64,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    pub(super) fn website_hosts(&mut self) -> Result<(), RebuildError> {
+    pub(super) fn carry_website_hosts(&mut self) -> Result<(), RebuildError> {
         for (host, bucket) in queries::website_hosts(&self.draft.view())? {
             if queries::website_host(&self.later, host.clone())? != Some(bucket) {
                 let what = format!("the earlier assignment of website host {host}");
@@ -76,14 +76,15 @@ impl Comparison<'_> {
     }
 
     /// Includes the buckets that were deleted or renamed since, whose objects may be public by their own ACLs.
-    pub(super) fn objects(&mut self) -> Result<(), RebuildError> {
+    pub(super) fn carry_object_acls(&mut self) -> Result<(), RebuildError> {
         for (bucket, record) in queries::live_and_deleted_buckets(&self.draft.view())? {
-            self.object_access(bucket, &record.name)?;
+            self.narrow_object_acls(bucket, &record.name)?;
         }
         Ok(())
     }
 
-    fn object_access(&mut self, bucket: BucketId, name: &BucketName) -> Result<(), RebuildError> {
+    /// Each version keeps only the ACL grants that the later state gives it too.
+    fn narrow_object_acls(&mut self, bucket: BucketId, name: &BucketName) -> Result<(), RebuildError> {
         let view = self.draft.view();
         let removed = rows::removed_objects(&view, bucket)
             .map(|row| row.map(|row| (row.key, VersionEntry::Object(row.object))));

@@ -1,4 +1,4 @@
-//! Applies each document kind's restore rule.
+//! Carries over bucket documents, such as policies and ACLs, by the `DocumentOnRestore` rule of each kind.
 
 use api_s3::documents::{BucketDocuments, Policy, PublicAccessBlock};
 use node_identity::narrowing::merge_bucket_policies;
@@ -12,7 +12,7 @@ use raft_types::records::{BucketDocument, BucketRecord};
 use raft_types::rules::dropped_with_owner;
 use raft_types::rules::recovery::DocumentOnRestore;
 
-use super::Comparison;
+use super::comparison::StateComparison;
 use crate::rebuild::RebuildError;
 
 /// The text of a document, from the table that holds its kind.
@@ -36,8 +36,8 @@ fn public_access_block(view: &View, bucket: BucketId) -> Result<PublicAccessBloc
     Ok(parsed(view, bucket, DocumentKind::PublicAccessBlock)?.block)
 }
 
-impl Comparison<'_> {
-    pub(super) fn documents(&mut self) -> Result<(), RebuildError> {
+impl StateComparison<'_> {
+    pub(super) fn carry_documents(&mut self) -> Result<(), RebuildError> {
         for (bucket, record) in queries::live_and_deleted_buckets(&self.draft.view())? {
             let later = self.later_bucket(bucket, &record)?;
             for &kind in DocumentKind::ALL {
@@ -52,7 +52,7 @@ impl Comparison<'_> {
                     (DocumentOnRestore::LaterKept, Some(later)) => {
                         self.keep_later(bucket, &record, later, kind)?;
                     }
-                    (DocumentOnRestore::LaterKept, None) => self.report_unknown(bucket, &record, kind)?,
+                    (DocumentOnRestore::LaterKept, None) => self.report_unchecked(bucket, &record, kind)?,
                     (DocumentOnRestore::Dropped, _) => {
                         self.drop_changed(bucket, &record, later, kind)?;
                     }
@@ -72,7 +72,7 @@ impl Comparison<'_> {
     }
 
     /// Combines two differing documents of which either may be the newer one.
-    fn stricter(&self, bucket: BucketId, kind: DocumentKind) -> Result<Option<String>, Fault> {
+    fn stricter_document(&self, bucket: BucketId, kind: DocumentKind) -> Result<Option<String>, Fault> {
         let view = self.draft.view();
         let ours = text(&view, bucket, kind)?;
         let theirs = text(&self.later, bucket, kind)?;
@@ -102,6 +102,7 @@ impl Comparison<'_> {
         })
     }
 
+    /// Replaces our document with the later one, or with the stricter combination if either may be the newer one.
     fn keep_later(
         &mut self,
         bucket: BucketId,
@@ -115,24 +116,27 @@ impl Comparison<'_> {
         if own_text == later_text {
             return Ok(());
         }
-        // The revision is 0 while a bucket has no documents, so 0 may stand for a deletion.
-        let is_ours_shared = (1..self.fork.index).contains(&record.documents_revision);
-        let is_newer = if later.documents_revision >= self.fork.index {
-            is_ours_shared || !self.fork.has_diverged
+
+        // Choose the text to keep. The revision is 0 while a bucket has no documents, so 0 may stand for a deletion.
+        let is_ours_shared = (1..self.branch_point.index).contains(&record.documents_revision);
+        let is_newer = if later.documents_revision >= self.branch_point.index {
+            is_ours_shared || !self.branch_point.has_diverged
         } else {
             // A recovery may have gone back to before our documents.
-            is_ours_shared && !self.fork.was_recovered
+            is_ours_shared && !self.branch_point.was_recovered
         };
         let kept = if is_newer && !self.has_unread_changes(Table::Buckets)? {
             later_text
-        } else if self.may_have_changed(Table::Buckets, later.documents_revision)? {
-            self.stricter(bucket, kind)?
+        } else if self.may_be_theirs(Table::Buckets, later.documents_revision)? {
+            self.stricter_document(bucket, kind)?
         } else {
             return Ok(());
         };
         if kept == own_text {
             return Ok(());
         }
+
+        // Report the change.
         let name = &record.name;
         let what = format!("{} of bucket {name}", kind.description());
         self.report.revoked.insert(match own_text {
@@ -143,6 +147,8 @@ impl Comparison<'_> {
         self.report.warnings.insert(format!(
             "a later change to the {what} stays in force; check that it is wanted, also for the objects that return"
         ));
+
+        // Enable the features that the later document needs.
         self.draft.enable(Feature::BucketConfiguration)?;
         if kind == DocumentKind::Policy
             && let Some(text) = text(&self.later, bucket, kind)?
@@ -169,6 +175,8 @@ impl Comparison<'_> {
                 ));
             }
         }
+
+        // Replace the document in the bucket's set.
         let is_of_kind = |document: &BucketDocument| DocumentKind::from(document.kind) == kind;
         let mut documents = queries::bucket_documents(&view, bucket)?;
         documents.retain(|document| !is_of_kind(document));
@@ -180,7 +188,8 @@ impl Comparison<'_> {
         self.revoke(Revocation::Documents(bucket, record.clone(), documents))
     }
 
-    fn report_unknown(
+    /// Warns that our document returns unchecked, because the later state has no matching bucket.
+    fn report_unchecked(
         &mut self,
         bucket: BucketId,
         record: &BucketRecord,
@@ -199,6 +208,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
+    /// Drops a document that the later branch may have added, changed or deleted.
     fn drop_changed(
         &mut self,
         bucket: BucketId,

@@ -1,4 +1,5 @@
-//! Users, groups and named policies keep the Allows that both states give them, and the Denies of either.
+//! Carries over the permissions of *entities*: users, groups and named policies. Each keeps the Allows that both states
+//! give it, and the Denies of either.
 
 use std::collections::BTreeSet;
 
@@ -8,11 +9,11 @@ use raft_machine::{queries, teams};
 use raft_types::current::{Feature, Table};
 use raft_types::teams::{EntityKey, EntityKind};
 
-use super::Comparison;
+use super::comparison::StateComparison;
 use crate::rebuild::RebuildError;
 
-impl Comparison<'_> {
-    pub(super) fn entities(&mut self) -> Result<(), RebuildError> {
+impl StateComparison<'_> {
+    pub(super) fn carry_entities(&mut self) -> Result<(), RebuildError> {
         let mut ours = teams::all(&self.draft.view())?;
         let mut theirs = teams::all(&self.later)?;
         for (entities, view) in [(&mut ours, &self.draft.view()), (&mut theirs, &self.later)] {
@@ -22,7 +23,7 @@ impl Comparison<'_> {
         }
         // Roles are those of the later state, so they need its groups.
         let later_groups = theirs.keys().filter(|key| key.kind == EntityKind::Group);
-        // Holders sort before what they link to.
+        // An entity sorts before the groups and policies that it links to, so `linked` has them in time.
         let mut linked = BTreeSet::<EntityKey>::new();
         for key in BTreeSet::from_iter(ours.keys().chain(later_groups)) {
             let own = ours.get(key);

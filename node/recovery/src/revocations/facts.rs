@@ -17,15 +17,16 @@ use raft_types::{BucketId, Record};
 use super::documents;
 
 #[derive(PartialEq)]
-enum Value {
+enum FactValue {
     Shown(String),
     /// Too long or too technical to print.
     Hidden(String),
 }
 
+/// The values of one state, each under the name that a report gives it.
 pub(super) struct Facts {
     view: View,
-    values: BTreeMap<String, Value>,
+    values: BTreeMap<String, FactValue>,
 }
 
 /// Adds the facts of one subject.
@@ -38,17 +39,17 @@ pub(super) fn changes(recovered: &View, later: &View, describe: Describe) -> Res
     for (what, theirs) in Facts::read(later, describe)? {
         changes.push(match (ours.remove(&what), theirs) {
             (Some(old), new) if old == new => continue,
-            (Some(Value::Shown(old)), Value::Shown(new)) => {
+            (Some(FactValue::Shown(old)), FactValue::Shown(new)) => {
                 format!("the change of {what} from {old} to {new}")
             }
             (Some(_), _) => format!("the change of {what}"),
-            (None, Value::Shown(new)) => format!("the addition of {what} ({new})"),
-            (None, Value::Hidden(_)) => format!("the addition of {what}"),
+            (None, FactValue::Shown(new)) => format!("the addition of {what} ({new})"),
+            (None, FactValue::Hidden(_)) => format!("the addition of {what}"),
         });
     }
     changes.extend(ours.into_iter().map(|(what, old)| match old {
-        Value::Shown(old) => format!("the removal of {what} (now {old})"),
-        Value::Hidden(_) => format!("the removal of {what}"),
+        FactValue::Shown(old) => format!("the removal of {what} (now {old})"),
+        FactValue::Hidden(_) => format!("the removal of {what}"),
     }));
     Ok(changes)
 }
@@ -62,23 +63,23 @@ pub(super) fn differences(recovered: &View, other: &View, describe: Describe) ->
     for what in subjects {
         lines.push(match (theirs.get(what), ours.get(what)) {
             (before, now) if before == now => continue,
-            (Some(Value::Hidden(_)), Some(_)) => what.clone(),
+            (Some(FactValue::Hidden(_)), Some(_)) => what.clone(),
             (before, now) => format!("{what}: was {}, now {}", in_words(before), in_words(now)),
         });
     }
     Ok(lines)
 }
 
-fn in_words(value: Option<&Value>) -> &str {
+fn in_words(value: Option<&FactValue>) -> &str {
     match value {
-        Some(Value::Shown(text)) => text,
-        Some(Value::Hidden(_)) => "present",
+        Some(FactValue::Shown(text)) => text,
+        Some(FactValue::Hidden(_)) => "present",
         None => "absent",
     }
 }
 
 impl Facts {
-    fn read(view: &View, describe: Describe) -> Result<BTreeMap<String, Value>, Fault> {
+    fn read(view: &View, describe: Describe) -> Result<BTreeMap<String, FactValue>, Fault> {
         let mut facts = Self {
             view: view.clone(),
             values: BTreeMap::new(),
@@ -88,16 +89,17 @@ impl Facts {
     }
 
     fn shown(&mut self, what: impl Into<String>, value: impl Display) {
-        self.values.insert(what.into(), Value::Shown(value.to_string()));
+        self.values
+            .insert(what.into(), FactValue::Shown(value.to_string()));
     }
 
     fn hidden(&mut self, what: impl Into<String>, value: impl Debug) {
         self.values
-            .insert(what.into(), Value::Hidden(format!("{value:?}")));
+            .insert(what.into(), FactValue::Hidden(format!("{value:?}")));
     }
 
     fn exists(&mut self, what: String) {
-        self.values.insert(what, Value::Hidden(String::new()));
+        self.values.insert(what, FactValue::Hidden(String::new()));
     }
 
     fn live_buckets(&self) -> Result<Vec<(BucketId, BucketRecord)>, Fault> {

@@ -13,7 +13,8 @@ use raft_types::secrets::{RevokedKey, RevokedRecord};
 use crate::rebuild::RebuildError;
 use crate::rebuild::draft::Draft;
 
-/// After a shut-out, also raises the feature level, so that the cluster can rotate the exposed keys again.
+/// Revokes the credentials that the node's key files mark as revoked or exposed. After a shut-out, also raises the
+/// feature level, so that the cluster can rotate the exposed keys again.
 pub fn carry_marks(node: &NodeConfig, draft: &mut Draft, warn: &dyn Fn(String)) -> Result<(), RebuildError> {
     if node_identity::secret::place(node).with_file_name(FENCE).exists() {
         warn(
@@ -28,11 +29,11 @@ pub fn carry_marks(node: &NodeConfig, draft: &mut Draft, warn: &dyn Fn(String)) 
     if let Ok(secret) = crate::incarnation::earlier_secret(node) {
         ids.extend(exposed_in(&draft.view(), &secret)?);
     }
-    add(draft, ids)
+    revoke_ids(draft, ids)
 }
 
 /// Revokes the ids that are not revoked yet.
-pub(super) fn add(draft: &mut Draft, mut ids: BTreeSet<String>) -> Result<(), RebuildError> {
+pub(super) fn revoke_ids(draft: &mut Draft, mut ids: BTreeSet<String>) -> Result<(), RebuildError> {
     for known in raft_machine::secrets::marks(&draft.view())? {
         ids.remove(&known);
     }

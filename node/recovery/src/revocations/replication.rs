@@ -8,7 +8,7 @@ use raft_types::records::{BucketRecord, Versioning};
 use raft_types::replication::{Role, SiteRecord};
 use raft_types::{BucketId, BucketName};
 
-use super::Comparison;
+use super::comparison::StateComparison;
 use crate::rebuild::RebuildError;
 
 /// Accepts only the writes and the keys that both sides accept. A site without a pair accepts what a primary does.
@@ -48,14 +48,14 @@ fn setup_advice(bucket: &BucketName) -> String {
     format!("bucket {bucket} needs `holdfast admin buckets replication setup` again, first at the standby")
 }
 
-impl Comparison<'_> {
-    pub(super) fn site_pair(&mut self) -> Result<(), RebuildError> {
+impl StateComparison<'_> {
+    pub(super) fn carry_site_pair(&mut self) -> Result<(), RebuildError> {
         let ours = pair::get(&self.draft.view())?;
         let mut kept = pair::get(&self.later)?;
         // Every change of the pair moves the revision of the users' table.
         if ours != kept && self.has_unread_changes(Table::Principals)? {
             let revision = kept.as_ref().map_or(0, |pair| pair.revision);
-            if !self.may_have_changed(Table::Principals, revision)? {
+            if !self.may_be_theirs(Table::Principals, revision)? {
                 return Ok(());
             }
             kept = common_pair(ours.clone(), kept);
@@ -75,8 +75,8 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Runs after [`site_pair`](Self::site_pair), whose result decides which buckets are covered.
-    pub(super) fn replication_roles(&mut self) -> Result<(), RebuildError> {
+    /// Runs after [`carry_site_pair`](Self::carry_site_pair), whose result decides which buckets are covered.
+    pub(super) fn carry_replication_roles(&mut self) -> Result<(), RebuildError> {
         let view = self.draft.view();
         let is_paired = pair::get(&view)?.is_some();
         for (bucket, record) in queries::buckets_after(&view, None, usize::MAX)? {
@@ -117,10 +117,10 @@ impl Comparison<'_> {
         let mut theirs = replication::site(&self.later, bucket)?.unwrap_or_default();
         // A role needs versioning, which never returns to `Off`. Such a branch has neither carried ours nor removed it.
         let never_had_role = later.versioning == Versioning::Off && theirs.user.is_none();
-        if never_had_role && ours.role.is_some() && !ours.is_covered() && !self.fork.has_lost_source {
+        if never_had_role && ours.role.is_some() && !ours.is_covered() && !self.branch_point.has_lost_source {
             return Ok(ours.clone());
         }
-        if !self.fork.is_ours_unread || has_same_role(ours, &theirs) {
+        if !self.branch_point.is_ours_unread || has_same_role(ours, &theirs) {
             return Ok(theirs);
         }
 

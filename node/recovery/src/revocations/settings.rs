@@ -1,5 +1,7 @@
-//! The keys, issuers, roles and targets in the settings are those of the later state. Keeping only what both states have would
-//! leave no key at all after a rotation, so that is done only if both have changed the settings.
+//! Carries over the keys, issuers, roles and targets in the cluster settings.
+//!
+//! The draft takes those of the later state. Keeping only what both states have would leave no key at all after a
+//! rotation, so that is done only if both branches may have changed the settings.
 
 use node_cluster::settings::{agreement, role_stamps};
 use node_config::{ClusterSettings, Problems};
@@ -13,12 +15,14 @@ use raft_types::keys::FormerNameKey;
 use raft_types::records::{DocumentKind, FormerNameRecord, NameKind, SettingsRecord};
 use serde_json::{Value as Json, json};
 
-use super::{Comparison, common_settings};
+use super::common_settings;
+use super::comparison::StateComparison;
 use crate::rebuild::RebuildError;
 
-impl Comparison<'_> {
-    /// Returns `false` if the two cannot be compared.
-    pub(super) fn settings(&mut self) -> Result<bool, RebuildError> {
+impl StateComparison<'_> {
+    /// Returns `false` if the settings cannot be compared, because they are missing or cannot be decrypted.
+    pub(super) fn carry_settings(&mut self) -> Result<bool, RebuildError> {
+        // Decrypt the settings of both states.
         let (Some(later_row), Some(secret)) = (queries::settings(&self.later)?, self.secret) else {
             return Ok(false);
         };
@@ -47,6 +51,8 @@ impl Comparison<'_> {
             None => return Ok(false),
         };
         self.draft.keep_accepted_file(&self.later)?;
+
+        // Merge the later access into our settings. If both may have changed, take only the access that both allow.
         let invalid = |problems: Problems| RebuildError::Settings(problems.to_string());
         let is_concurrent = self.may_be_ours(Table::Settings, row.revision)?;
         let mut stamps = later_row.roles;
@@ -66,6 +72,7 @@ impl Comparison<'_> {
             return Ok(true);
         }
 
+        // Report the credentials that the merge removes.
         let remaining = credentials(&later);
         self.report.revoked.extend(
             credentials(&own)
@@ -78,6 +85,8 @@ impl Comparison<'_> {
             "the keys, issuers, roles, targets and revoked sessions in the settings stay as they were last known"
         };
         self.report.warnings.insert(warning.to_owned());
+
+        // Carry over what the merged settings depend on: their features, and the reservations of user names.
         for feature in merged.required_features() {
             if feature.since() >= Feature::ManagedSettings.since() {
                 self.draft.enable(feature)?;
@@ -98,6 +107,8 @@ impl Comparison<'_> {
                 }
             }
         }
+
+        // Store the merged settings. A bucket's policy stays declared only if the later state declares it too.
         let sealed = secret.seal(Purpose::Settings, &fingerprint.0, merged.document());
         row.content = sealed
             .map_err(|error| RebuildError::Settings(chain(&error)))?
@@ -119,6 +130,7 @@ impl Comparison<'_> {
         Ok(true)
     }
 
+    /// Reports the entries of either branch that `common` lacks.
     fn report_dropped(&mut self, branches: [&ClusterSettings; 2], common: &ClusterSettings) {
         let entries = |settings: &ClusterSettings| {
             let mut entries = credentials(settings);
@@ -154,6 +166,7 @@ impl Comparison<'_> {
     }
 }
 
+/// `own`, with the users, OIDC, security, targets, bucket credentials and declared policies of `later`.
 fn with_access_of(own: &ClusterSettings, later: &ClusterSettings) -> Result<ClusterSettings, Problems> {
     let mut source = Json::Null;
     later.edited(|document| source = document.clone())?;
@@ -239,11 +252,13 @@ pub(super) fn has_budgets(
     Ok(backends.values().any(|backend| !backend.budgets.is_empty()))
 }
 
+/// The decrypted settings of a state. `None` if it has none, or `secret` does not open them.
 fn stored(view: &View, secret: Option<&ClusterSecret>) -> Result<Option<ClusterSettings>, Fault> {
     Ok(queries::settings(view)?.and_then(|row| agreement::open(&row, secret?).ok()))
 }
 
-pub(super) fn valid(
+/// Names the access keys and roles that the settings of `view` accept.
+pub(super) fn valid_credentials(
     view: &View,
     secret: Option<&ClusterSecret>,
     configured: &ClusterSettings,

@@ -1,7 +1,7 @@
 //! Records the states that each recovery has read.
 //!
 //! A carried revocation keeps its row's old revision, so revisions alone cannot order two branches. But a branch that has
-//! read a state has all of that state's revocations. Only what it has not read can hold one that it lacks.
+//! read a state has all of that state's revocations, so it can lack only those of states that it has not read.
 
 use std::collections::BTreeMap;
 
@@ -19,15 +19,15 @@ use crate::rebuild::draft::Draft;
 
 /// A set of states. Each stands for the earlier states of its incarnation too.
 #[derive(Clone, Default)]
-pub(super) struct Sources {
+pub(super) struct RecoverySources {
     /// The highest log index of each incarnation.
     indexes: BTreeMap<String, u64>,
     /// Whether there is also a state that no position identifies.
     pub(super) has_unknown: bool,
 }
 
-impl Sources {
-    /// What the recovery that began an incarnation has read. Releases up to 0.5.0 have left no record.
+impl RecoverySources {
+    /// The states read by the recovery that began an incarnation. Releases up to 0.5.0 have left no record.
     pub(super) fn of_recovery(view: &View, counter: IncarnationCounter, tag: u64) -> Result<Self, Fault> {
         let row = JobRow::RecoverySources(Incarnation { counter, tag });
         let indexes: Option<BTreeMap<String, u64>> =
@@ -38,7 +38,7 @@ impl Sources {
         })
     }
 
-    /// Adds what the recoveries in the history of `view` are known to have read.
+    /// Adds the states that the recoveries in the history of `view` are known to have read.
     pub(super) fn with_recorded(mut self, view: &View) -> Result<Self, Fault> {
         for (counter, row) in queries::incarnations(view)? {
             for (incarnation, index) in Self::of_recovery(view, counter, row.tag)?.indexes {
@@ -66,12 +66,13 @@ impl Sources {
         *highest = index.max(*highest);
     }
 
+    /// Whether every state in `other` is known to be in this set.
     pub(super) fn includes(&self, other: &Self) -> bool {
         let mut needed = other.indexes.iter();
         !other.has_unknown && needed.all(|(incarnation, index)| self.indexes.get(incarnation) >= Some(index))
     }
 
-    /// Stores them for the draft's incarnation, if possible. A missing record only makes later recoveries stricter.
+    /// Stores the set for the draft's incarnation, if possible. A missing record only makes later recoveries stricter.
     pub(super) fn store(&self, draft: &mut Draft) -> Result<(), RebuildError> {
         let view = draft.view();
         let text = json!(self.indexes).to_string();

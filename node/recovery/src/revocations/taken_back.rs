@@ -18,7 +18,7 @@ use super::facts::{self, Describe, Facts};
 use super::{restore_rules, settings};
 use crate::rebuild::history::same_version;
 
-/// What still differs from `later` after the revocations were carried over. `is_branch` says that `later` does not
+/// Lists the differences from `later` that remain after carrying over. `is_branch` says that `later` does not
 /// descend from the recovered state, as when a restore is undone, so a difference need not be a later change.
 pub(super) fn list(
     recovered: &View,
@@ -84,20 +84,20 @@ pub(super) fn list(
 pub(super) fn unknown_changes() -> String {
     format!(
         "any changes after the last known state are taken back too; check {}",
-        kinds(|_| true)
+        list_subjects(|_| true)
     )
 }
 
 /// The warning of a rebuild that has no backup.
 pub fn lost_without_backup() -> String {
-    let lost = kinds(|source| source == OnRebuild::BackupOnly);
+    let lost = list_subjects(|source| source == OnRebuild::BackupOnly);
     format!(
         "without a backup, deleted objects can return, and these are lost: {lost}; set them again before clients connect"
     )
 }
 
 /// Lists the subjects whose tables are all selected, and the selected document kinds.
-fn kinds(is_selected: impl Fn(OnRebuild) -> bool) -> String {
+fn list_subjects(is_selected: impl Fn(OnRebuild) -> bool) -> String {
     let others = Table::ALL.iter().filter(|table| !is_selected(table.on_rebuild()));
     let others: BTreeSet<_> = others.map(|table| table.on_restore()).collect();
     let rules = restore_rules();
@@ -116,7 +116,7 @@ fn kinds(is_selected: impl Fn(OnRebuild) -> bool) -> String {
     )
 }
 
-/// Counts by bucket, because there may be millions.
+/// Describes the differences in objects as counts per bucket, because there may be millions.
 fn objects(recovered: &View, later: &View, is_branch: bool) -> Result<Vec<String>, Fault> {
     let mut lines = Vec::new();
     for (bucket, record) in queries::buckets_after(recovered, None, usize::MAX)? {

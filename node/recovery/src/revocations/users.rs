@@ -9,12 +9,13 @@ use raft_types::MillisUtc;
 use raft_types::current::{Feature, Table};
 use raft_types::records::{AccessKeyRecord, NameKind, UserRecord};
 
-use super::Comparison;
+use super::comparison::StateComparison;
 use crate::rebuild::RebuildError;
 
-impl Comparison<'_> {
-    pub(super) fn users(&mut self) -> Result<(), RebuildError> {
+impl StateComparison<'_> {
+    pub(super) fn carry_users(&mut self) -> Result<(), RebuildError> {
         for (name, user) in queries::users(&self.draft.view())? {
+            // Narrow the user to what the later state allows. One with another creation time is a different user.
             let later = queries::user(&self.later, &name)?.filter(|later| later.created == user.created);
             let narrowed = match later {
                 Some(later) if self.is_only_ours(Table::Principals, user.revision, later.revision)? => {
@@ -42,6 +43,8 @@ impl Comparison<'_> {
             if narrowed == user {
                 continue;
             }
+
+            // Report the keys and rights that the user loses, and store the result.
             let revoked = &mut self.report.revoked;
             for key in user.keys.iter().filter(|key| !narrowed.keys.contains(key)) {
                 let is_active = narrowed
@@ -66,14 +69,14 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Whether the later state lacks a user because it has never known it. A `revision` after the fork does not prove
-    /// that, because one branch may have changed a user that the other has deleted. But a deletion changes the table's
-    /// revision, and leaves a former name where the feature level has them.
+    /// Whether the later state lacks a user because it has never known it. A `revision` after the branch point does
+    /// not prove that, because one branch may have changed a user that the other has deleted. But a deletion changes the
+    /// table's revision, and leaves a former name where the feature level has them.
     pub(super) fn is_new_user(&self, name: &str, revision: u64) -> Result<bool, Fault> {
-        if revision < self.fork.index {
+        if revision < self.branch_point.index {
             return Ok(false);
         }
-        if queries::revision(&self.later, Table::Principals)? < self.fork.later_changes_from {
+        if queries::revision(&self.later, Table::Principals)? < self.branch_point.later_changes_from {
             return Ok(true);
         }
         Ok(queries::has_feature(&self.draft.view(), Feature::Tenants)?
@@ -89,7 +92,8 @@ fn has_same_limits(ours: &AccessKeyRecord, theirs: &AccessKeyRecord) -> bool {
         && ours.scopes == theirs.scopes
 }
 
-pub(super) fn valid(view: &View) -> Result<Vec<String>, Fault> {
+/// Names the active access keys of the managed users.
+pub(super) fn active_keys(view: &View) -> Result<Vec<String>, Fault> {
     let mut valid = Vec::new();
     for (name, user) in queries::users(view)? {
         let active = user.keys.iter().filter(|key| key_status(&user, key) == "active");
