@@ -8,26 +8,23 @@
 )]
 #![allow(missing_docs, reason = "items are public only for the node crate")]
 
-mod bounded_clock;
-mod bucket_lookup;
-mod clock_jumps;
-mod comparisons;
+mod clocks;
 mod disk_gauge;
-mod event_cursors;
 pub mod jobs;
 pub mod keys;
 pub mod lock_text;
-mod lock_time;
 pub mod metadata;
 pub mod node_report;
 pub mod objects;
 pub mod pace;
 pub mod replicas;
 pub mod replication;
-pub mod rows;
+mod tables;
 pub mod targets;
 mod telemetry;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod unavailable;
 pub mod usage;
+
+pub use tables::rows;

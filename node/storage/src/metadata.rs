@@ -6,6 +6,7 @@
 mod agreed_time;
 mod expiry_clock;
 mod expiry_time;
+pub(crate) mod lock_time;
 mod reads;
 mod session;
 

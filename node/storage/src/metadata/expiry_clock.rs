@@ -12,8 +12,8 @@ use raft_types::current::{Command, Feature};
 use raft_types::rules::JobRow;
 
 use super::{AgreedTime, ExpiryTime, Metadata};
-use crate::bounded_clock::BoundedClock;
-use crate::clock_jumps::JumpDetector;
+use crate::clocks::bounded_clock::BoundedClock;
+use crate::clocks::clock_jumps::JumpDetector;
 
 /// How many times as fast the clock runs while it makes up a lag.
 const CATCH_UP_SPEED: u32 = 10;

@@ -34,4 +34,4 @@ pub use status::{Status, status};
 pub use unqueue::unqueue_commands;
 pub use verify::{Difference, Verification};
 
-pub use crate::comparisons::{Comparison, disabled_rule, last_comparison, wake_command, wake_count};
+pub use crate::tables::comparisons::{Comparison, disabled_rule, last_comparison, wake_command, wake_count};

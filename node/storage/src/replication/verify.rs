@@ -12,8 +12,8 @@ use raft_types::{MillisUtc, ObjectKey};
 
 use super::listing::{Histories, Local, Remote, Walk, content_of, written_at};
 use super::{Error, Link};
-use crate::comparisons::Stored;
 use crate::objects::{export, peer_checks};
+use crate::tables::comparisons::Stored;
 
 const MAX_DIFFERENCES: u64 = 100;
 /// Pending rows that are searched for a key's removal.

@@ -15,8 +15,8 @@ use raft_types::records::{Counts, Resource, Subject};
 use sha2::{Digest, Sha256};
 
 use super::ReportError;
-use crate::bucket_lookup::{bucket_part, by_name_or_id};
 use crate::metadata::Metadata;
+use crate::tables::bucket_lookup::{bucket_part, by_name_or_id};
 
 /// Buckets, and users, that are counted between two reports.
 const MAX_NAMES: usize = 100_000;

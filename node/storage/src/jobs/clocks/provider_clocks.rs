@@ -9,7 +9,7 @@ use raft::{Clock as _, ClockVerdict, SystemClock, TOLERANCE};
 use raft_time::ExponentialBackoff;
 use raft_types::MillisUtc;
 
-use crate::clock_jumps::JumpDetector;
+use crate::clocks::clock_jumps::JumpDetector;
 use crate::jobs::Shared;
 use crate::jobs::scheduling::per_backend::PerBackend;
 

@@ -23,7 +23,7 @@ pub use transition::DueTransition;
 use super::scheduling::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, JobId, Pass, Progress, Shared};
 use crate::jobs::next_tick;
-use crate::lock_time::LockClockLead;
+use crate::metadata::lock_time::LockClockLead;
 
 /// How often a run saves its place for the next leader.
 const SAVE_EVERY: Duration = Duration::from_secs(30);

@@ -17,7 +17,7 @@ use raft_types::{BucketId, BucketName, MillisUtc, ObjectKey, UploadId};
 
 use super::locks::Strengths;
 use super::transition::DueTransition;
-use crate::lock_time::lock_time;
+use crate::metadata::lock_time::lock_time;
 use crate::metadata::{AgreedTime, ExpiryTime};
 use crate::replicas::{Backends, StoragePolicy};
 

@@ -24,8 +24,8 @@ use tokio::task::JoinHandle;
 use self::status::Failures;
 use super::scheduling::runner::{Job, Scope, Turn};
 use super::{AfterRecovery, JobError, JobId, Shared};
-use crate::event_cursors::EventCursors;
 use crate::jobs::next_tick;
+use crate::tables::event_cursors::EventCursors;
 
 /// Rows of the queue that are delivered before the cursor moves.
 const PAGE: u64 = 200;

@@ -12,9 +12,9 @@ use tokio::sync::watch;
 
 use super::JOB;
 use super::worker::{State, has_peer};
-use crate::comparisons::{Comparison, Stored, goal_digest, last_comparison, wake_count};
 use crate::jobs::{Shared, next_tick};
 use crate::replication::{Error, Link};
+use crate::tables::comparisons::{Comparison, Stored, goal_digest, last_comparison, wake_count};
 
 const INTERVAL_MS: u64 = 24 * 60 * 60_000;
 /// Between two checkpoints.

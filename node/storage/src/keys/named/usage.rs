@@ -11,8 +11,8 @@ use raft_types::named_key::{KeyName, NamedKeyRecord, NamedKeyState};
 use raft_types::records::{BucketRecord, Content, VersionEntry};
 use raft_types::{BucketId, BucketName};
 
-use crate::lock_time::lock_time;
 use crate::metadata::AgreedTime;
+use crate::metadata::lock_time::lock_time;
 use crate::rows;
 
 /// The data of one bucket under a named key.

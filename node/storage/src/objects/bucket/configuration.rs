@@ -19,13 +19,13 @@ use raft_types::records::{
     self, AclGrant, AclPermission, BucketDocument, BucketRecord, DocumentKind, Grantee, MetadataPair,
 };
 
-use crate::bucket_lookup::{bucket_part, by_name_or_id};
 use crate::metadata::RequestView;
 use crate::objects::errors::{execute_failed, rejected, state_fault, unexpected};
 use crate::objects::gateway::Gateway;
 use crate::objects::permissions::authorize::Guarded;
 use crate::objects::permissions::decision::{Decision, has_admin_role, is_admin};
 use crate::objects::translate;
+use crate::tables::bucket_lookup::{bucket_part, by_name_or_id};
 
 /// Bytes of document text that are cached. Beyond them the cache starts afresh.
 const CACHED_BYTES: usize = 8 << 20;

@@ -10,8 +10,8 @@ use raft_types::history::{RemovedVersionKey, SnapshotName, SnapshotRecord};
 use raft_types::records::{Content, VersionEntry};
 use raft_types::{BucketId, ObjectKey, VersionId};
 
-use crate::lock_time::lock_time;
 use crate::metadata::AgreedTime;
+use crate::metadata::lock_time::lock_time;
 use crate::objects::errors::state_fault;
 use crate::objects::gateway::Gateway;
 use crate::objects::transfers::verify::all_versions;

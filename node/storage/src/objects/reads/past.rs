@@ -15,13 +15,13 @@ use raft_types::records::Versioning;
 use raft_types::{BucketId, MillisUtc, VersionId};
 
 use super::alias::{format_time, parse_time};
-use crate::bucket_lookup::by_name_or_id;
 use crate::metadata::{Metadata, RequestView};
 use crate::objects::errors::state_fault;
 use crate::objects::gateway::Gateway;
 use crate::objects::permissions::access::{UsableBucket, missing};
 use crate::objects::permissions::authorize::Guarded;
 use crate::objects::permissions::decision::is_admin;
+use crate::tables::bucket_lookup::by_name_or_id;
 
 pub(in crate::objects) const NEEDS_PERMISSION: &str = "Reading a bucket's past needs holdfast:ReadHistory. Admins and the owner's \
     unrestricted keys have it. For others, the bucket policy must name it in an Allow on the bucket's ARN.";

@@ -19,15 +19,15 @@ use raft_types::replication::{
 use raft_types::{BucketId, IncarnationCounter, MillisUtc, ObjectKey};
 
 use super::peer_checks;
-use crate::comparisons;
-use crate::lock_time::LockClockLead;
 use crate::metadata::RequestView;
+use crate::metadata::lock_time::LockClockLead;
 use crate::objects::errors::{execute_failed, rejected, state_fault, unexpected};
 use crate::objects::gateway::Gateway;
 use crate::objects::permissions::access::{AccessPolicy, is_site_upload};
 use crate::objects::permissions::authorize::Guarded;
 use crate::objects::transfers::lost_copies::is_lost;
 use crate::objects::translate;
+use crate::tables::comparisons;
 use crate::targets::Destination;
 
 /// The last date that a header can show, in December 9999.

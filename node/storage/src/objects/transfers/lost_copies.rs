@@ -10,7 +10,7 @@ use raft_types::{BucketId, MillisUtc, ObjectKey};
 
 use super::external::Source;
 use super::verify::all_versions;
-use crate::lock_time::lock_time;
+use crate::metadata::lock_time::lock_time;
 use crate::objects::encryption::rewrite::{RewriteError, StoredBody};
 
 pub(in crate::objects) const LOST: &str = "its copy in the bucket has no good replica; run `migrate --update` or upload it with an \

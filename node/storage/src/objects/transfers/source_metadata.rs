@@ -13,8 +13,8 @@ use raft_types::reserved::is_portable;
 use super::external::{Source, found_original};
 use super::take_over::attributes_of;
 use super::verify::Matcher;
-use crate::lock_time::LockClockLead;
 use crate::metadata::ExpiryTime;
+use crate::metadata::lock_time::LockClockLead;
 use crate::objects::encryption::rewrite::RewriteError::{self, Impossible};
 use crate::objects::errors::execute_failed;
 

@@ -11,8 +11,8 @@ use raft_types::limits::DELETE_KEYS;
 use raft_types::records::VersionName;
 use raft_types::{BucketId, PrincipalName};
 
-use crate::lock_time::LockClockLead;
 use crate::metadata::RequestView;
+use crate::metadata::lock_time::LockClockLead;
 use crate::objects::bucket::buckets::writer;
 use crate::objects::errors::{execute_failed, rejected, state_fault, unexpected};
 use crate::objects::gateway::Gateway;

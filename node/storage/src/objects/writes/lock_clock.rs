@@ -14,8 +14,8 @@ use raft_types::commands::AdvanceLockClock;
 use raft_types::current::Command;
 use raft_types::records::{ObjectRecord, Retention};
 
-use crate::bounded_clock::BoundedClock;
-use crate::lock_time::LockClockLead;
+use crate::clocks::bounded_clock::BoundedClock;
+use crate::metadata::lock_time::LockClockLead;
 use crate::metadata::{AgreedTime, RequestView};
 use crate::objects::errors::state_fault;
 use crate::objects::gateway::Gateway;

@@ -6,10 +6,10 @@ use api_s3::port::Error;
 use raft_machine::queries;
 use raft_types::current::Command;
 
-use crate::event_cursors::EventCursors;
 use crate::metadata::RequestView;
 use crate::objects::errors::state_fault;
 use crate::objects::gateway::Gateway;
+use crate::tables::event_cursors::EventCursors;
 
 impl Gateway {
     /// Refuses a write before a byte of it is stored. A cluster that takes writes does so for the rest of its life, so

@@ -4,7 +4,7 @@ use raft_types::BlobId;
 use raft_types::records::DeathCause;
 
 use crate::replicas::Ticket;
-use crate::replicas::ticket::DISCARD_QUEUE;
+use crate::replicas::write::ticket::DISCARD_QUEUE;
 use crate::testing::World;
 
 /// A ticket for an attempt of which bytes lie on the backend.

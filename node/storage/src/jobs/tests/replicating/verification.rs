@@ -8,7 +8,7 @@ use raft_types::records::VersionName;
 use raft_types::replication::{Finding, Kind, ReplicationChange, Role};
 
 use super::Source;
-use crate::comparisons::{Comparison, last_comparison, obstacle, wake_command, wake_count};
+use crate::tables::comparisons::{Comparison, last_comparison, obstacle, wake_command, wake_count};
 use crate::testing::{bytes, until};
 
 #[tokio::test]

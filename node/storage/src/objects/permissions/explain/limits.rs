@@ -12,7 +12,7 @@ use raft_types::records::{Action, BucketDocument, DocumentKind, ObjectRecord, Ve
 use raft_types::{BucketId, MillisUtc};
 
 use super::{Explanation, denial, needs_object, stored_key};
-use crate::lock_time::lock_time;
+use crate::metadata::lock_time::lock_time;
 use crate::objects::bucket::configuration::check_deletable;
 use crate::objects::errors::state_fault;
 use crate::objects::gateway::Gateway;

@@ -1,0 +1,167 @@
+//! How a backend responds to this node: the part of its view that needs no metadata.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use node_backend::breaker::Outlook;
+use node_backend::{ErrorKind, Operation};
+use node_planner::{Availability, Health};
+use raft::View;
+use raft_machine::queries;
+use raft_types::{BackendId, BackendName};
+
+use crate::replicas::attach::AttachError;
+use crate::replicas::attached::{AttachedBackend, Backends};
+
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct Condition {
+    pub reads: Health,
+    pub writes: Availability,
+    /// Whether reads fail, and the last identity check was denied. A provider at its download cap does that too.
+    pub refuses_key: bool,
+    /// Whether it is a provider that keeps denying writes or is full, although reads work.
+    pub refuses_writes: bool,
+    /// Whether it is a slow provider or disk, or the disk of a silent node.
+    pub is_slow: bool,
+}
+
+impl Condition {
+    /// Whether the backend is not known to be down.
+    pub fn is_reachable(&self) -> bool {
+        self.reads.availability != Availability::Down
+    }
+
+    fn problem(&self) -> Option<&'static str> {
+        if self.refuses_key {
+            Some(
+                "refuses reads: check its download cap, the account, and the key's credentials and permissions",
+            )
+        } else if self.refuses_writes {
+            Some("refuses writes: check its storage cap and the key's permissions")
+        } else {
+            self.is_slow
+                .then_some("is slow, so other backends are preferred: check the provider and the network")
+        }
+    }
+
+    fn down_for(time: Duration) -> Self {
+        Self {
+            reads: Health {
+                availability: Availability::Down,
+                away_for: Some(time),
+                latency: None,
+            },
+            writes: Availability::Down,
+            refuses_key: false,
+            refuses_writes: false,
+            is_slow: false,
+        }
+    }
+}
+
+impl Backends {
+    /// An unattached backend, or one whose identity is wrong or unreadable, is down. A slow one is at best doubted.
+    #[doc(hidden)]
+    pub fn condition(&self, id: BackendId) -> Condition {
+        let Some(attached) = self.get(id) else {
+            let refuses_key = self.denied_attachment.lock().values().any(|denied| *denied == id);
+            return Condition {
+                refuses_key,
+                ..Condition::down_for(self.unattached_for(id))
+            };
+        };
+        let was_denied = attached.was_denied.load(Ordering::Relaxed);
+        if let Some(time) = attached.not_ours_for().or_else(|| attached.unreadable_for()) {
+            return Condition {
+                refuses_key: was_denied,
+                ..Condition::down_for(time)
+            };
+        }
+        let reading = attached.circuit.reading();
+        let provider = attached.provider.lock();
+        let is_slow = self.is_avoided(id) || (provider.is_slow() && self.is_provider(&attached));
+        let refuses_writes =
+            provider.refuses_writes() && reading.reads != Outlook::Bad && self.is_provider(&attached);
+        let mut writes = reading.writes;
+        if refuses_writes && provider.is_demoted_for_refusals() {
+            writes = writes.max(Outlook::Doubtful);
+        }
+        let availability = |outlook: Outlook| match outlook {
+            Outlook::Good if !is_slow => Availability::Up,
+            Outlook::Good | Outlook::Doubtful => Availability::Doubted,
+            Outlook::Bad => Availability::Down,
+        };
+        Condition {
+            reads: Health {
+                availability: availability(reading.reads),
+                away_for: reading.open_for,
+                latency: reading.latency,
+            },
+            writes: availability(writes),
+            refuses_key: was_denied && reading.reads != Outlook::Good,
+            refuses_writes,
+            is_slow,
+        }
+    }
+
+    /// Notes whether an attachment has failed because the backend refuses its key or cannot be read.
+    #[doc(hidden)]
+    pub fn note_attach_error(&self, view: &View, name: &BackendName, error: &AttachError) {
+        // The circuit breaker decides about a backend that the network does not reach.
+        if let AttachError::Backend { source, .. } = error
+            && (matches!(source.kind(), ErrorKind::Corrupt { .. }) || self.policy().is_local(name))
+            && let Some(attached) = self.all().iter().find(|one| **one.backend.name() == *name)
+        {
+            let mut since = attached.unreadable_since.lock();
+            since.get_or_insert_with(raft_time::monotonic);
+        }
+        let is_denied = match error {
+            AttachError::Backend { source, .. } => {
+                matches!(source.kind(), ErrorKind::Denied)
+                    && source.operation() != Operation::Put
+                    && source.budget_refusal().is_none()
+            }
+            _ => false,
+        };
+        if is_denied && let Ok(Some((id, _))) = queries::backend_by_name(view, name) {
+            self.denied_attachment.lock().insert(name.clone(), id);
+        } else {
+            self.denied_attachment.lock().remove(name);
+        }
+    }
+
+    /// Probes a backend if its circuit is due, or if it is a provider that has denied a request.
+    pub(crate) async fn probe(&self, attached: &AttachedBackend) {
+        let was_denied = attached.circuit.take_denial();
+        let is_key_suspected = attached.provider.lock().take_key_check(was_denied);
+        if is_key_suspected && self.is_provider(attached) {
+            attached.circuit.hint();
+        }
+        attached.probe_if_due().await;
+    }
+
+    /// Names the providers that are slow, or refuse their key or writes.
+    pub(crate) fn provider_problem(&self) -> Option<String> {
+        let policy = self.policy();
+        let all = self.all();
+        let mut problems = Vec::new();
+        for name in policy.providers() {
+            let id = match all.iter().find(|attached| **attached.backend.name() == *name) {
+                Some(attached) => Some(attached.id),
+                None => self.denied_attachment.lock().get(name).copied(),
+            };
+            if let Some(problem) = id.and_then(|id| self.condition(id).problem()) {
+                problems.push(format!("provider {name} {problem}"));
+            }
+        }
+        (!problems.is_empty()).then(|| problems.join("; "))
+    }
+
+    fn is_provider(&self, attached: &AttachedBackend) -> bool {
+        self.policy()
+            .providers()
+            .any(|name| *name == **attached.backend.name())
+    }
+}

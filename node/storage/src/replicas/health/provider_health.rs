@@ -1,0 +1,165 @@
+//! Finds slow and refusing providers from real requests. Comparing them like disks would spend their budgets.
+
+use std::time::Duration;
+
+use node_backend::ErrorKind;
+use tokio::time::Instant;
+
+/// The time of a larger write depends on this node's bandwidth.
+pub(in crate::replicas) const LARGEST_TIMED_WRITE: u64 = 256 * 1024;
+/// A slow request takes longer than this, and `SLOW_FACTOR` times the usual time.
+const SLOW_AFTER: Duration = Duration::from_secs(2);
+const SLOW_FACTOR: u32 = 4;
+/// The inverse weight of a new sample in the usual time.
+const SAMPLE_PART: u32 = 8;
+/// The consecutive slow requests or refused writes that demote a provider.
+const STREAK: u32 = 3;
+/// After this, a request finds out whether the provider has recovered.
+const DEMOTED_FOR: Duration = Duration::from_secs(60);
+/// Longer than the demotion, so that the problem stays in the status between occasional writes.
+const REFUSAL_KEPT: Duration = Duration::from_secs(15 * 60);
+const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// This node's recent requests to one backend.
+#[derive(Debug, Default)]
+pub(crate) struct ProviderHealth {
+    /// Separate from `writes`, so that fast requests of one kind do not hide slow ones of the other.
+    reads: Timing,
+    writes: Timing,
+    refused: Streak,
+    is_key_suspected: bool,
+    key_checked: Option<Instant>,
+}
+
+#[derive(Debug, Default)]
+struct Streak {
+    count: u32,
+    last: Option<Instant>,
+}
+
+impl Streak {
+    fn extend(&mut self) {
+        self.count = self.count.saturating_add(1);
+        self.last = Some(Instant::now());
+    }
+
+    fn was_long_within(&self, time: Duration) -> bool {
+        self.count >= STREAK && self.last.is_some_and(|last| last.elapsed() < time)
+    }
+}
+
+#[derive(Debug, Default)]
+struct Timing {
+    /// The moving average of the requests that were not slow.
+    usual: Option<Duration>,
+    slow: Streak,
+}
+
+impl Timing {
+    fn record(&mut self, time: Duration) {
+        if time > SLOW_AFTER.max(self.usual.unwrap_or_default() * SLOW_FACTOR) {
+            return self.slow.extend();
+        }
+        self.slow = Streak::default();
+        self.usual = Some((self.usual.unwrap_or(time) * (SAMPLE_PART - 1) + time) / SAMPLE_PART);
+    }
+}
+
+impl ProviderHealth {
+    pub(crate) fn time_write(&mut self, time: Duration) {
+        self.writes.record(time);
+    }
+
+    /// `time` ends with the response's headers, because the client sets the pace of the body.
+    pub(in crate::replicas) fn time_read(&mut self, time: Duration) {
+        // One download sends several gets at once, and one pause delays them all.
+        let overlaps = self.reads.slow.last.is_some_and(|last| last.elapsed() < time);
+        if !overlaps {
+            self.reads.record(time);
+        }
+    }
+
+    pub(in crate::replicas) fn write_failed(&mut self, kind: &ErrorKind) {
+        if matches!(kind, ErrorKind::Denied | ErrorKind::Full) {
+            self.refused.extend();
+        }
+    }
+
+    pub(in crate::replicas) fn forget_refusals(&mut self) {
+        self.refused = Streak::default();
+    }
+
+    /// Whether to probe now. A provider at its cap also responds with 403, so only a read can blame the key.
+    pub(super) fn take_key_check(&mut self, was_denied: bool) -> bool {
+        self.is_key_suspected |= was_denied;
+        let is_due = self.is_key_suspected
+            && self
+                .key_checked
+                .is_none_or(|last| last.elapsed() >= KEY_CHECK_INTERVAL);
+        if is_due {
+            self.is_key_suspected = false;
+            self.key_checked = Some(Instant::now());
+        }
+        is_due
+    }
+
+    pub(in crate::replicas) fn is_slow(&self) -> bool {
+        self.reads.slow.was_long_within(DEMOTED_FOR) || self.writes.slow.was_long_within(DEMOTED_FOR)
+    }
+
+    pub(super) fn refuses_writes(&self) -> bool {
+        self.refused.was_long_within(REFUSAL_KEPT)
+    }
+
+    pub(super) fn is_demoted_for_refusals(&self) -> bool {
+        self.refused.was_long_within(DEMOTED_FOR)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn slowness_is_relative_and_never_becomes_usual() {
+        let mut health = ProviderHealth::default();
+        for seconds in [1, 3, 3, 3, 9, 9, 1, 9, 9] {
+            health.time_write(Duration::from_secs(seconds));
+            assert!(!health.is_slow());
+        }
+        for _ in 0..50 {
+            health.time_write(Duration::from_secs(9));
+            assert!(health.is_slow());
+            tokio::time::advance(DEMOTED_FOR).await;
+            assert!(!health.is_slow());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn concurrent_slow_reads_count_once() {
+        let mut health = ProviderHealth::default();
+        let time = Duration::from_secs(3);
+        for expected in [false, false, true] {
+            tokio::time::advance(time).await;
+            for _ in 0..STREAK {
+                health.time_read(time);
+            }
+            health.time_write(Duration::ZERO);
+            assert_eq!(health.is_slow(), expected);
+        }
+        tokio::time::advance(DEMOTED_FOR).await;
+        assert!(!health.is_slow());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn key_checks_are_rate_limited() {
+        let mut health = ProviderHealth::default();
+        for expected in [true, false] {
+            assert_eq!(health.take_key_check(true), expected);
+        }
+        for expected in [true, false] {
+            tokio::time::advance(KEY_CHECK_INTERVAL).await;
+            assert_eq!(health.take_key_check(false), expected);
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Decides when a slow read is also sent to a second replica.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+/// Reads that pay for one hedge.
+const READS_PER_HEDGE: u32 = 20;
+/// Hedges that can be saved up.
+const BURST: u32 = 20;
+/// Response times that are kept of each backend.
+const WINDOW: usize = 256;
+/// A shorter wait would hedge against this node's own scheduling delays.
+const MIN_DELAY: Duration = Duration::from_millis(10);
+
+/// Limits hedges to 5 % of the reads so far.
+#[derive(Debug, Default)]
+pub(super) struct HedgeBudget(Mutex<u32>);
+
+impl HedgeBudget {
+    pub(super) fn deposit(&self) {
+        let mut reads = self.0.lock();
+        *reads = (*reads + 1).min(BURST * READS_PER_HEDGE);
+    }
+
+    /// Pays for `gets` extra requests, if it can.
+    pub(super) fn withdraw(&self, gets: u32) -> bool {
+        let mut reads = self.0.lock();
+        reads
+            .checked_sub(gets * READS_PER_HEDGE)
+            .inspect(|left| *reads = *left)
+            .is_some()
+    }
+}
+
+/// A backend's recent times from a get to its response.
+#[derive(Debug, Default)]
+pub(in crate::replicas) struct ResponseTimes(Mutex<VecDeque<Duration>>);
+
+impl ResponseTimes {
+    pub(in crate::replicas) fn record(&self, time: Duration) {
+        let mut times = self.0.lock();
+        times.truncate(WINDOW - 1);
+        times.push_front(time);
+    }
+
+    /// Completes when a get that starts now is slower than the 95th percentile, and `pay` has succeeded.
+    pub(super) async fn until_hedge(&self, pay: impl Fn() -> bool) {
+        let began = tokio::time::Instant::now();
+        // Fast backends answer before the percentile has to be computed.
+        tokio::time::sleep(MIN_DELAY).await;
+        let Some(delay) = self.p95().map(|p95| p95.max(MIN_DELAY)) else {
+            return std::future::pending().await;
+        };
+        tokio::time::sleep_until(began + delay).await;
+        // Reads that are only slightly late use up the budget, so one that has stalled keeps asking.
+        while !pay() {
+            tokio::time::sleep(delay).await;
+        }
+    }
+
+    fn p95(&self) -> Option<Duration> {
+        let mut times = Vec::from(self.0.lock().clone());
+        let rank = times.len().checked_sub(1 + times.len() / 20)?;
+        Some(*times.select_nth_unstable(rank).1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_read_in_twenty_may_be_hedged() {
+        let budget = HedgeBudget::default();
+        let hedges_after = |reads| {
+            (0..reads).for_each(|_| budget.deposit());
+            std::iter::from_fn(|| budget.withdraw(1).then_some(())).count()
+        };
+        assert_eq!([0, 19, 41, 10_000].map(hedges_after), [0, 0, 3, BURST as usize]);
+    }
+
+    #[test]
+    fn the_percentile_forgets_old_times() {
+        let times = ResponseTimes::default();
+        assert_eq!(times.p95(), None);
+        (1..=100).for_each(|millis| times.record(Duration::from_millis(millis)));
+        assert_eq!(times.p95(), Some(Duration::from_millis(95)));
+        (0..WINDOW).for_each(|_| times.record(MIN_DELAY));
+        assert_eq!(times.p95(), Some(MIN_DELAY));
+    }
+}

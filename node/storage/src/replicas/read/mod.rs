@@ -1,0 +1,15 @@
+//! Reads and verifies stored blobs.
+//!
+//! `pieces` describes the range to read. `reader` streams it from the `cache`, a replica or the `shards`, and fails
+//! over between them. `verify` and `checked` check a whole replica, for scrubbing and repair.
+
+pub(super) mod cache;
+mod cache_files;
+pub(super) mod checked;
+pub(super) mod hedge;
+pub(super) mod key_table;
+pub(super) mod offline;
+pub(super) mod pieces;
+pub(super) mod reader;
+pub(super) mod shards;
+pub(super) mod verify;

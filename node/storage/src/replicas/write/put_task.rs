@@ -1,0 +1,86 @@
+//! Runs a put in a background task that continues if the caller stops waiting.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use node_backend::BackendKey;
+use node_backend::limit::QueueFlag;
+use node_backend::meter::charged_as_caller;
+use raft_trace::Instrument;
+use raft_types::BlobAttempt;
+use tokio::task::JoinHandle;
+
+use super::destination::{Destination, FailedReplica, VerifiedReplica};
+use super::loan::WriteMemory;
+use crate::replicas::attached::AttachedBackend;
+
+/// The result of a put. `None` if the task panicked, which the panic hook logs, or the process is shutting down.
+pub(in crate::replicas) type Ended = Option<Result<VerifiedReplica, FailedReplica>>;
+
+/// The task of one put. It holds the attempt's ticket, so an abandoned put continues until the backend responds or
+/// times out, and only then is the attempt discarded. If it were discarded earlier, its data could arrive after the
+/// deletion and leak.
+#[derive(Debug)]
+pub(super) struct PutTask {
+    pub(super) attempt: BlobAttempt,
+    pub(super) backend: Arc<AttachedBackend>,
+    pub(super) key: BackendKey,
+    queued: QueueFlag,
+    task: JoinHandle<Result<VerifiedReplica, FailedReplica>>,
+}
+
+impl PutTask {
+    /// Spawns the put. The task holds `memory`, the body's memory grant, until the put finishes.
+    pub(super) fn start<F>(
+        destination: Destination,
+        memory: Arc<WriteMemory>,
+        put: impl FnOnce(Destination) -> F,
+    ) -> Self
+    where
+        F: Future<Output = Result<VerifiedReplica, FailedReplica>> + Send + 'static,
+    {
+        let attempt = destination.attempt.clone();
+        let key = destination.key.clone();
+        let backend = Arc::clone(&destination.backend);
+        let queued = QueueFlag::default();
+        let put = charged_as_caller(queued.scope(put(destination))).instrument(raft_trace::current());
+        let task = tokio::spawn(async move {
+            let _memory = memory;
+            put.await
+        });
+        Self {
+            attempt,
+            backend,
+            key,
+            queued,
+            task,
+        }
+    }
+
+    /// Counts a put that takes too long against its backend, unless this node's queue has delayed it.
+    pub(super) fn note_overdue(&self) {
+        if !self.queued.is_set() {
+            self.backend.circuit.write_failed();
+        }
+    }
+}
+
+impl Future for PutTask {
+    type Output = Ended;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Ended> {
+        let ended = ready!(Pin::new(&mut self.task).poll(cx)).ok();
+        // Log here instead of in the task, so that the line carries the request id.
+        if let Some(Err(FailedReplica { cause, .. })) = &ended
+            && !cause.is_over_budget()
+        {
+            tracing::warn!(
+                backend = %cause.backend(),
+                error = cause as &dyn std::error::Error,
+                "failed to write a replica"
+            );
+        }
+        Poll::Ready(ended)
+    }
+}
