@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// The entries of a data directory that are not moved aside, by the start of their names.
 const STAYING: [&str; 3] = ["LOCK", "lost+found", "replaced-"];
 
-pub(in crate::cli) fn join(arguments: &JoinArgs) -> Result<(), Error> {
+pub(crate) fn join(arguments: &JoinArgs) -> Result<(), Error> {
     let token: Token = arguments.token.parse()?;
     runtime()?.block_on(Box::pin(async {
         let connection = connect(&arguments.first, &token).await?;

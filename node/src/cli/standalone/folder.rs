@@ -123,7 +123,7 @@ fn require_empty(dir: &Path) -> io::Result<()> {
 
 /// Copies the cluster secret of a recovery into a `serve DIR` folder. A kit unpacks it elsewhere, and the next start
 /// would generate one that cannot open the recovered settings. Does nothing for any other data directory.
-pub(in crate::cli) fn restore_secret(local: &NodeConfig) -> io::Result<()> {
+pub(crate) fn restore_secret(local: &NodeConfig) -> io::Result<()> {
     let source = node_identity::secret::place(local);
     // A rebuild needs no secret.
     if folder_of(&local.data_dir, METADATA).is_none() || !source.try_exists()? {

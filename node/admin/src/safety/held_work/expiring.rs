@@ -19,7 +19,7 @@ use crate::service::{AdminService, fault};
 const MAX_REMOVALS: usize = 100_000;
 
 impl AdminService {
-    pub(in crate::safety) async fn expiring_work(&self, now: MillisUtc) -> Result<Vec<HeldJob>, Error> {
+    pub(crate) async fn expiring_work(&self, now: MillisUtc) -> Result<Vec<HeldJob>, Error> {
         let policy = self.committed_policy().await?;
         let backends = Arc::clone(&self.backends);
         self.query(move |view| {

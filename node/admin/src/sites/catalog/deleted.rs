@@ -22,14 +22,14 @@ use crate::users::validate::ensure;
 const NAMED_SNAPSHOTS: usize = 10;
 
 #[derive(Default)]
-pub(in crate::sites) struct Resolved {
+pub(crate) struct Resolved {
     /// The buckets that the primary has deleted.
-    pub(in crate::sites) buckets: BTreeSet<BucketId>,
-    pub(in crate::sites) problems: Vec<String>,
+    pub(crate) buckets: BTreeSet<BucketId>,
+    pub(crate) problems: Vec<String>,
 }
 
 /// Makes each such bucket this standby's own, or moves its versions into history.
-pub(in crate::sites) async fn resolve(
+pub(crate) async fn resolve(
     service: &AdminService,
     pair: &PairRecord,
     channel: &Channel,

@@ -19,7 +19,7 @@ use super::store::Site;
 use super::{disputed, problem};
 use crate::service::{AdminService, fault};
 
-pub(in crate::sites) async fn preview(
+pub(crate) async fn preview(
     service: &AdminService,
     pair: &PairRecord,
     channel: &Channel,

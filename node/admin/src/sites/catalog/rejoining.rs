@@ -28,7 +28,7 @@ const LONGEST_REJOIN: Duration = Duration::from_secs(20);
 
 /// Deletes the rows of a pair that has ended. An entry with an unresolved revocation also loses its baseline, so that
 /// pairing again does not undo the revocation.
-pub(in crate::sites) async fn forget(service: &AdminService) -> Result<(), Error> {
+pub(crate) async fn forget(service: &AdminService) -> Result<(), Error> {
     let (catalog, items) = survey(service).await?;
     let mut names = Vec::new();
     for item in &items {
@@ -94,11 +94,7 @@ pub(super) fn recognized(
 }
 
 /// Marks the recognized entries as shared and unedited, but without a stamp. The primary then replaces each of them.
-pub(in crate::sites) async fn rejoin(
-    service: &AdminService,
-    pair: &PairRecord,
-    offer: Bytes,
-) -> Result<(), Error> {
+pub(crate) async fn rejoin(service: &AdminService, pair: &PairRecord, offer: Bytes) -> Result<(), Error> {
     let (catalog, mut items) = survey(service).await?;
     let offer = decode::<Index>(offer)?;
     let names = recognized(&catalog, &items, &offer).map_err(fault)?;
@@ -140,7 +136,7 @@ fn marked(pair: &PairRecord, item: &Item, is_offered: bool) -> Mirror {
 }
 
 /// Waits until the pair covers the rejoining buckets. `resolve --versions` would otherwise pass over them.
-pub(in crate::sites) async fn until_rejoined(service: &AdminService) -> Result<(), Error> {
+pub(crate) async fn until_rejoined(service: &AdminService) -> Result<(), Error> {
     let deadline = Instant::now() + LONGEST_REJOIN;
     loop {
         let (_, mut items) = survey(service).await?;

@@ -13,7 +13,7 @@ use crate::jobs::{JobError, JobId, Pass, RestoreFloor, Shared};
 impl Shared {
     /// Forgets copies and garbage in batches; ends early when the job is to stop. The walk keeps no cursor: what an
     /// earlier leader has done costs the next one a read and no command.
-    pub(in crate::jobs) async fn forget_contents(
+    pub(crate) async fn forget_contents(
         &self,
         backend: BackendId,
         pass: &Pass,

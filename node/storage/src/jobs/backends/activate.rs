@@ -15,7 +15,7 @@ use crate::jobs::{AfterRecovery, JobError, Shared};
 /// How often the leader looks for a backend that waits.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-pub(in crate::jobs) struct ActivateBackends;
+pub(crate) struct ActivateBackends;
 
 impl Job for ActivateBackends {
     const SCOPE: Scope = Scope::Leader("activate");
@@ -32,7 +32,7 @@ impl Job for ActivateBackends {
 
 impl Shared {
     /// Activates every backend that all open sessions have identified.
-    pub(in crate::jobs) async fn activate_identified(&self) -> Result<(), JobError> {
+    pub(crate) async fn activate_identified(&self) -> Result<(), JobError> {
         let rows = queries::backends(&self.metadata.local())?;
         let waiting = rows
             .into_iter()

@@ -41,7 +41,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 const REST: u32 = 4;
 
 #[derive(Default)]
-pub(in crate::jobs) struct CompareDisks(PerBackend);
+pub(crate) struct CompareDisks(PerBackend);
 
 impl Job for CompareDisks {
     const SCOPE: Scope = Scope::EveryNode("disks");

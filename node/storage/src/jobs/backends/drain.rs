@@ -15,7 +15,7 @@ use crate::jobs::scheduling::runner::{Job, Scope, Turn};
 use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Shared};
 use crate::replicas::AttachedBackend;
 
-pub(in crate::jobs) struct Drain;
+pub(crate) struct Drain;
 
 impl Job for Drain {
     const SCOPE: Scope = Scope::Controlled(JobId::Drain);
@@ -37,7 +37,7 @@ impl Job for Drain {
 
 impl Shared {
     /// Ends an epoch that may still write to a draining backend, and drops the adapters of removed ones.
-    pub(in crate::jobs) fn let_go_of_backends(&self) -> Result<(), JobError> {
+    pub(crate) fn let_go_of_backends(&self) -> Result<(), JobError> {
         let view = self.metadata.local();
         let epoch = self.epochs.current_id().map(|epoch| queries::epoch(&view, epoch));
         let opened = epoch.transpose()?.flatten().map(|epoch| epoch.opened_index);
@@ -54,12 +54,12 @@ impl Shared {
     }
 
     /// The backends that this node is to remove as soon as it can.
-    pub(in crate::jobs) fn due_for_removal(&self) -> Vec<BackendId> {
+    pub(crate) fn due_for_removal(&self) -> Vec<BackendId> {
         self.backends_where(JobId::Drain, BackendRecord::is_to_be_removed)
     }
 
     /// Removes a backend, or shows what stands in the way.
-    pub(in crate::jobs) async fn finish_drain(&self, backend: BackendId, stopped: &watch::Receiver<bool>) {
+    pub(crate) async fn finish_drain(&self, backend: BackendId, stopped: &watch::Receiver<bool>) {
         let pass = self.begin_pass(JobId::Drain, Some(backend));
         if let Err(error) = self.try_removal(backend, &pass, stopped).await {
             pass.fail(&error);

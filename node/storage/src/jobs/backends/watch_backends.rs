@@ -31,7 +31,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(3);
 
 /// Probes the backends whose circuit is open or whose key is in doubt, and reports slow and refusing providers.
 #[derive(Default)]
-pub(in crate::jobs) struct ProbeBackends {
+pub(crate) struct ProbeBackends {
     probes: PerBackend,
     clocks: ProviderClocks,
 }
@@ -61,7 +61,7 @@ impl Job for ProbeBackends {
 /// Learns which nodes are silent, which backends fail for the others, how full their disks are, and whether they have
 /// clients.
 #[derive(Default)]
-pub(in crate::jobs) struct FollowHints {
+pub(crate) struct FollowHints {
     overview: Option<Overview>,
     silence: SilenceDetector,
     /// The backends that each session could use at the last step. A node that returns adds its disks.

@@ -16,7 +16,7 @@ const SAVE_IDLE_EVERY: Duration = Duration::from_hours(1);
 const IDLE_ENTRIES: u64 = 16;
 
 #[derive(Default)]
-pub(in crate::jobs) struct KeepExpiryClock {
+pub(crate) struct KeepExpiryClock {
     /// The applied index after this node's last save.
     saved_at: Option<u64>,
 }

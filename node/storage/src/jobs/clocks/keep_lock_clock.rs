@@ -12,7 +12,7 @@ use crate::jobs::scheduling::runner::{Job, Scope, Turn};
 /// The most time that the clock loses, besides the downtime, when all nodes stop.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
 
-pub(in crate::jobs) struct KeepLockClock;
+pub(crate) struct KeepLockClock;
 
 impl Job for KeepLockClock {
     const SCOPE: Scope = Scope::EveryNode("keep_lock_clock");

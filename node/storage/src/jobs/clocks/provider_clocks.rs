@@ -19,13 +19,13 @@ const BACKOFF: ExponentialBackoff = ExponentialBackoff::new(Duration::from_secs(
 const RENEWAL_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub(in crate::jobs) struct ProviderClocks {
+pub(crate) struct ProviderClocks {
     renewal: Renewal,
     requests: PerBackend,
 }
 
 impl ProviderClocks {
-    pub(in crate::jobs) fn step(&mut self, shared: &Shared) {
+    pub(crate) fn step(&mut self, shared: &Shared) {
         let handle = shared.metadata.handle();
         let mut samples = shared.backends.clocks();
         samples.retain(|(_, taken)| self.renewal.keeps(*taken));

@@ -22,8 +22,8 @@ const TOLERATED_LEAD_MILLIS: u64 = ClockReading::TOLERATED_LEAD.as_millis() as u
 const CONFIRMATION: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub(in crate::jobs) struct RewindClusterTime {
-    pub(in crate::jobs) due_since: Option<Instant>,
+pub(crate) struct RewindClusterTime {
+    pub(crate) due_since: Option<Instant>,
 }
 
 impl Job for RewindClusterTime {

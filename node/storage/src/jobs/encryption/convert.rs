@@ -41,7 +41,7 @@ const LONGEST_DELAY: Duration = Duration::from_secs(600);
 const POSITION_BYTES: usize = 512;
 
 #[derive(Default)]
-pub(in crate::jobs) struct Convert<const ENCRYPT: bool> {
+pub(crate) struct Convert<const ENCRYPT: bool> {
     delay: Option<Duration>,
 }
 

@@ -4,7 +4,7 @@ use crate::jobs::AfterRecovery;
 use crate::jobs::JobError;
 use crate::jobs::scheduling::runner::{Job, Scope, Turn};
 
-pub(in crate::jobs) struct KeepKeyring;
+pub(crate) struct KeepKeyring;
 
 impl Job for KeepKeyring {
     const SCOPE: Scope = Scope::Leader("keyring");

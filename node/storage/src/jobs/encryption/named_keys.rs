@@ -24,7 +24,7 @@ const DESTRUCTION_INTERVAL: Duration = Duration::from_secs(60);
 const RESCAN_AFTER: Duration = Duration::from_hours(1);
 
 #[derive(Default)]
-pub(in crate::jobs) struct RenewShares {
+pub(crate) struct RenewShares {
     revision: u64,
     renewed: Option<Instant>,
 }
@@ -58,7 +58,7 @@ impl Job for RenewShares {
 }
 
 #[derive(Default)]
-pub(in crate::jobs) struct DestroyKeys {
+pub(crate) struct DestroyKeys {
     /// When each key was found to be locked, and the message for `admin status`.
     locked: BTreeMap<KeyName, (Instant, String)>,
 }

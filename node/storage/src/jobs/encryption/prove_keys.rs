@@ -16,7 +16,7 @@ const BURST: Duration = Duration::from_millis(200);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(in crate::jobs) struct ProveKeys {
+pub(crate) struct ProveKeys {
     /// The revision of the keys that was handled last.
     seen: Option<Proved>,
     /// The index that was applied before the last successful step.

@@ -18,19 +18,19 @@ use crate::jobs::{AfterRecovery, JobError, JobId, Progress, Shared, millis};
 use crate::keys::{BucketKeyState, count_rewrapped};
 
 /// How often the buckets are checked, which finds writes that were in flight during the last run.
-pub(in crate::jobs) const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 const SAVE_INTERVAL: Duration = Duration::from_secs(2);
 /// With more data keys that cannot be unwrapped, every check walks the table.
 const FAILED_LIMIT: usize = 1_000;
 
-pub(in crate::jobs) struct Rewrap {
-    pub(in crate::jobs) checked: Instant,
+pub(crate) struct Rewrap {
+    pub(crate) checked: Instant,
     /// The blobs that the last walk could not rewrap. While they are the only stale ones, another walk is useless.
     failed: BTreeSet<BlobId>,
 }
 
 impl Rewrap {
-    pub(in crate::jobs) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             checked: raft_time::monotonic(),
             failed: BTreeSet::new(),

@@ -17,7 +17,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub(in crate::jobs) struct FollowMasters {
+pub(crate) struct FollowMasters {
     maintained: Option<Instant>,
     has_failed: bool,
 }
@@ -55,7 +55,7 @@ impl Job for FollowMasters {
 }
 
 #[derive(Default)]
-pub(in crate::jobs) struct RotateMasters {
+pub(crate) struct RotateMasters {
     leads_since: Option<Instant>,
     is_rotating: bool,
     has_failed: bool,

@@ -22,7 +22,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const SILENT_AFTER: Duration = Duration::from_millis(2500);
 
 #[derive(Default)]
-pub(in crate::jobs) struct SkipUnreachable {
+pub(crate) struct SkipUnreachable {
     /// Nodes report to the current leader only, so a new leader must wait before it takes any for unreachable.
     leads_since: Option<Instant>,
 }
@@ -51,10 +51,7 @@ impl Job for SkipUnreachable {
 
 impl Shared {
     /// Activates every key that only sessions beside `heard` have not proved.
-    pub(in crate::jobs) async fn activate_without_silent(
-        &self,
-        heard: &BTreeSet<SessionId>,
-    ) -> Result<(), JobError> {
+    pub(crate) async fn activate_without_silent(&self, heard: &BTreeSet<SessionId>) -> Result<(), JobError> {
         let view = self.metadata.local();
         if queries::revision(&view, Table::Keys)? == 0 {
             return Ok(());

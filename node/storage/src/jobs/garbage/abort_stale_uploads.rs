@@ -22,7 +22,7 @@ const LONGEST_INTERVAL: Duration = Duration::from_secs(10 * 60);
 const BATCH: usize = 1_000;
 
 #[derive(Default)]
-pub(in crate::jobs) struct AbortStaleUploads {
+pub(crate) struct AbortStaleUploads {
     scanned: Option<Instant>,
 }
 

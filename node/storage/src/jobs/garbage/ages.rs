@@ -16,14 +16,14 @@ const SIGHTINGS: usize = 1_024;
 
 /// What was seen when.
 #[derive(Debug, Default)]
-pub(in crate::jobs) struct EntryAges {
+pub(crate) struct EntryAges {
     applied: Mutex<VecDeque<(u64, Instant)>>,
     sweeps: Mutex<BTreeMap<(BackendId, EpochId), Instant>>,
 }
 
 impl EntryAges {
     /// Notes that `applied` is applied, and says what was seen before.
-    pub(in crate::jobs) fn sightings(&self, applied: u64) -> Vec<Sighting> {
+    pub(crate) fn sightings(&self, applied: u64) -> Vec<Sighting> {
         let now = raft_time::aging();
         let mut seen = self.applied.lock();
         if seen.back().is_none_or(|(last, _)| *last < applied) {
@@ -40,7 +40,7 @@ impl EntryAges {
     }
 
     /// Notes which epochs a backend was swept of; how long ago each was noted first. Others are forgotten.
-    pub(in crate::jobs) fn swept(&self, backend: BackendId, epochs: Vec<EpochId>) -> BTreeMap<EpochId, u64> {
+    pub(crate) fn swept(&self, backend: BackendId, epochs: Vec<EpochId>) -> BTreeMap<EpochId, u64> {
         let now = raft_time::aging();
         let mut seen = self.sweeps.lock();
         let present: BTreeSet<_> = epochs.iter().copied().collect();

@@ -17,11 +17,11 @@ const TICKS_BETWEEN_SCANS: u32 = 6;
 
 /// When all garbage of each backend was last read.
 #[derive(Debug, Default)]
-pub(in crate::jobs) struct FullScans(Mutex<BTreeMap<BackendId, Instant>>);
+pub(crate) struct FullScans(Mutex<BTreeMap<BackendId, Instant>>);
 
 impl Shared {
     /// Whether this pass reads all garbage of the backend. Such passes are at least a millisecond per row apart.
-    pub(in crate::jobs) fn begin_full_scan(&self, backend: BackendId) -> Result<bool, Fault> {
+    pub(crate) fn begin_full_scan(&self, backend: BackendId) -> Result<bool, Fault> {
         if !self.has_used_history()? && !self.refusing_backups().contains(&backend) {
             return Ok(false);
         }
@@ -41,7 +41,7 @@ impl Shared {
     }
 
     /// The end of the page after `after`, unless it is the last or all later rows wait for the automatic backup.
-    pub(in crate::jobs) fn skip_page(
+    pub(crate) fn skip_page(
         &self,
         backend: BackendId,
         after: Option<&GarbageKey>,

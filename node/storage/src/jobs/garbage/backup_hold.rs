@@ -56,7 +56,7 @@ pub struct RestoreFloor {
 
 impl RestoreFloor {
     const LACK_OF_SPACE: &str = "space ran short";
-    pub(in crate::jobs) const REMOVAL: &str = "a backend was removed";
+    pub(crate) const REMOVAL: &str = "a backend was removed";
     const IMPORT: &str = "a committed import deleted originals";
 
     pub fn read(tables: &impl ReadTables) -> Result<Self, Fault> {
@@ -71,10 +71,10 @@ impl RestoreFloor {
 
 /// For each import, its external versions and the log index since which this process has seen them unchanged.
 #[derive(Debug, Default)]
-pub(in crate::jobs) struct ImportHistory(Mutex<BTreeMap<TransferKey, (Tally, u64)>>);
+pub(crate) struct ImportHistory(Mutex<BTreeMap<TransferKey, (Tally, u64)>>);
 
 impl ImportHistory {
-    pub(in crate::jobs) fn unchanged_since(&self, view: &View, key: &TransferKey) -> Result<u64, Fault> {
+    pub(crate) fn unchanged_since(&self, view: &View, key: &TransferKey) -> Result<u64, Fault> {
         let row = queries::transfer(view, key.bucket, key.transfer)?;
         let seen = (
             row.map(|row| row.external).unwrap_or_default(),
@@ -106,7 +106,7 @@ fn writes_need(policy: &StoragePolicy, backend: &BackendName, with_space: &[Back
 impl Shared {
     /// Leaves in `batch` only what may be deleted. A flush clears `may_flush`, so that a scan does not retry a failing
     /// backup for every page.
-    pub(in crate::jobs) async fn spare_for_backups(
+    pub(crate) async fn spare_for_backups(
         &self,
         backend: BackendId,
         batch: &mut Vec<Garbage>,
@@ -191,7 +191,7 @@ impl Shared {
     }
 
     /// Returns whether the automatic backup can do without the originals that no version in `view` needs.
-    pub(in crate::jobs) async fn release_originals(&self, view: &View) -> Result<bool, JobError> {
+    pub(crate) async fn release_originals(&self, view: &View) -> Result<bool, JobError> {
         if !self.back_up_through(view.applied_index()).await? {
             return Ok(false);
         }
@@ -201,7 +201,7 @@ impl Shared {
     }
 
     /// Whether a backup file within `garbage.backup_hold` may need an original that no version in `view` needs.
-    pub(in crate::jobs) fn file_needs(
+    pub(crate) fn file_needs(
         &self,
         view: &View,
         import: &TransferKey,
@@ -217,11 +217,7 @@ impl Shared {
         }))
     }
 
-    pub(in crate::jobs) async fn raise_floor_for(
-        &self,
-        garbage: &[Garbage],
-        reason: &str,
-    ) -> Result<(), JobError> {
+    pub(crate) async fn raise_floor_for(&self, garbage: &[Garbage], reason: &str) -> Result<(), JobError> {
         let deleted = garbage
             .iter()
             .filter(|(_, row)| row.cause == DeathCause::Unreferenced);
@@ -234,7 +230,7 @@ impl Shared {
 
     /// Brings the floor back after a rewind of cluster time. It goes to the present, because deletions since the rewind
     /// have not raised it.
-    pub(in crate::jobs) async fn rewind_floor(&self) -> Result<(), JobError> {
+    pub(crate) async fn rewind_floor(&self) -> Result<(), JobError> {
         loop {
             let view = self.metadata.local();
             let now = queries::clock(&view)?;

@@ -82,7 +82,7 @@ impl BackupOutage {
 
 impl Shared {
     /// The backup targets, if all of them refuse writes.
-    pub(in crate::jobs) fn refusing_backups(&self) -> Vec<BackendId> {
+    pub(crate) fn refusing_backups(&self) -> Vec<BackendId> {
         self.backups
             .as_ref()
             .map(|backups| backups.refusing_targets())
@@ -91,7 +91,7 @@ impl Shared {
 
     /// Leaves in `batch` the garbage that goes before the backup is retried. `is_urgent` means that the backend is known
     /// to need its space, so that the limit applies only to rows that are not backed up.
-    pub(in crate::jobs) async fn ration_garbage(
+    pub(crate) async fn ration_garbage(
         &self,
         batch: &mut Vec<(GarbageKey, GarbageRecord)>,
         next: u64,
@@ -137,7 +137,7 @@ impl Shared {
     }
 
     /// If a deletion has ended the outage, the backend is full, whatever its quota says. Its other garbage then goes too.
-    pub(in crate::jobs) fn end_backup_outage(&self, backend: BackendId, next: u64) -> Result<(), Fault> {
+    pub(crate) fn end_backup_outage(&self, backend: BackendId, next: u64) -> Result<(), Fault> {
         let outage = BackupOutage::last(&self.metadata.local())?;
         let now = self.metadata.agreed_now();
         if outage.next < next && now.0.abs_diff(outage.charged_ms) < PROMPT_MS {

@@ -28,7 +28,7 @@ const AGE_UNDER_PRESSURE: Duration = Duration::from_secs(35);
 
 /// Whether a step had something to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::jobs) enum Step {
+pub(crate) enum Step {
     /// It had, and there may be more.
     Done,
     /// Nothing is due.
@@ -36,7 +36,7 @@ pub(in crate::jobs) enum Step {
 }
 
 /// Reclaims the rows of unreferenced contents, and expires the results of completed uploads.
-pub(in crate::jobs) struct Reclaim;
+pub(crate) struct Reclaim;
 
 impl Job for Reclaim {
     const SCOPE: Scope = Scope::Controlled(JobId::Release);
@@ -56,7 +56,7 @@ impl Job for Reclaim {
 }
 
 /// Deletes garbage from the backends.
-pub(in crate::jobs) struct Collect;
+pub(crate) struct Collect;
 
 impl Job for Collect {
     const SCOPE: Scope = Scope::Controlled(JobId::Collect);
@@ -98,11 +98,11 @@ impl Shared {
         })
     }
 
-    pub(in crate::jobs) fn is_short_of_space(&self, backend: BackendId) -> bool {
+    pub(crate) fn is_short_of_space(&self, backend: BackendId) -> bool {
         self.backends.capacity.load().is_under_pressure(backend) || self.refusing_backups().contains(&backend)
     }
 
-    pub(in crate::jobs) fn garbage_horizon<'a>(
+    pub(crate) fn garbage_horizon<'a>(
         &self,
         backend: BackendId,
         sightings: &'a [Sighting],
@@ -133,7 +133,7 @@ impl Shared {
     }
 
     /// Every release that is due, in steps; ends early when the node stops.
-    pub(in crate::jobs) async fn reclaim_due(&self, stopped: &watch::Receiver<bool>) {
+    pub(crate) async fn reclaim_due(&self, stopped: &watch::Receiver<bool>) {
         let pass = self.begin_pass(JobId::Release, None);
         while !*stopped.borrow() && self.may_run(JobId::Release) {
             match self.reclaim_one(&pass).await {
@@ -200,11 +200,7 @@ impl Shared {
 
     /// Everything that is due on a backend, in batches; ends early when the node stops, or when the
     /// backend fails as a whole.
-    pub(in crate::jobs) async fn collect_from(
-        &self,
-        attached: &AttachedBackend,
-        stopped: &watch::Receiver<bool>,
-    ) {
+    pub(crate) async fn collect_from(&self, attached: &AttachedBackend, stopped: &watch::Receiver<bool>) {
         let pass = self.begin_pass(JobId::Collect, Some(attached.id));
         let mut after = match self.end_of_held_garbage(attached.id) {
             Ok(end) => end,
@@ -386,7 +382,7 @@ impl Shared {
     }
 
     /// Forgets results of uploads that were kept long enough; ends early when the node stops.
-    pub(in crate::jobs) async fn expire_due(&self, stopped: &watch::Receiver<bool>) {
+    pub(crate) async fn expire_due(&self, stopped: &watch::Receiver<bool>) {
         while !*stopped.borrow() {
             match self.expire_completions().await {
                 Ok(Step::Done) => {}
@@ -440,7 +436,7 @@ fn processed(status: &'static str, count: usize) {
     }
 }
 
-pub(in crate::jobs) fn row(key: &GarbageKey) -> GarbageRow {
+pub(crate) fn row(key: &GarbageKey) -> GarbageRow {
     GarbageRow {
         died: key.died,
         blob: key.blob,

@@ -21,7 +21,7 @@ const VERSIONS_OF_ONE_KEY: u32 = 16;
 type Versions<'a> = BTreeMap<&'a str, Vec<Target>>;
 
 /// Deletes attempts, and says of each whether it is gone. What fails for one holds up no other.
-pub(in crate::jobs) async fn delete_attempts(
+pub(crate) async fn delete_attempts(
     attached: &AttachedBackend,
     attempts: Vec<Target>,
     pass: &Pass,

@@ -11,10 +11,10 @@ use crate::jobs::scheduling::runner::{Job, Scope, Turn};
 use crate::jobs::{AfterRecovery, JobError, Shared};
 use crate::replicas::Discarded;
 
-pub(in crate::jobs) struct Discard {
-    pub(in crate::jobs) queue: mpsc::Receiver<Discarded>,
+pub(crate) struct Discard {
+    pub(crate) queue: mpsc::Receiver<Discarded>,
     /// Kept until it is handed over. The sweep finds what this node never hands over.
-    pub(in crate::jobs) batch: Vec<Discarded>,
+    pub(crate) batch: Vec<Discarded>,
 }
 
 impl Job for Discard {
@@ -37,7 +37,7 @@ impl Job for Discard {
 }
 
 impl Shared {
-    pub(in crate::jobs) async fn discard_attempts(&self, batch: &[Discarded]) -> Result<(), JobError> {
+    pub(crate) async fn discard_attempts(&self, batch: &[Discarded]) -> Result<(), JobError> {
         let session = self.metadata.session();
         let attempts: Vec<BlobAttempt> = batch
             .iter()

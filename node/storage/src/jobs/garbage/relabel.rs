@@ -13,7 +13,7 @@ const PARTS: u32 = 100;
 const STEPS: usize = 1_000;
 
 impl Shared {
-    pub(in crate::jobs) async fn relabel_queued(&self, stopped: &watch::Receiver<bool>) {
+    pub(crate) async fn relabel_queued(&self, stopped: &watch::Receiver<bool>) {
         if let Err(error) = self.relabel_batches(stopped).await {
             error.report("release");
         }

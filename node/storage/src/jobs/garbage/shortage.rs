@@ -18,42 +18,42 @@ use crate::replicas::Backends;
 const URGENCY_LASTS: Duration = Duration::from_secs(10);
 
 /// The number of blobs that stand for all that repair cannot place.
-pub(in crate::jobs) const SAMPLE: usize = 64;
+pub(crate) const SAMPLE: usize = 64;
 
 #[derive(Debug, Default)]
-pub(in crate::jobs) struct Shortage {
+pub(crate) struct Shortage {
     /// When clients last needed garbage to be deleted.
-    pub(in crate::jobs) urgent_at: Mutex<Option<Instant>>,
+    pub(crate) urgent_at: Mutex<Option<Instant>>,
     /// The space that is kept free for clients on nearly full backends.
-    pub(in crate::jobs) headroom: Mutex<BTreeMap<BackendId, u64>>,
+    pub(crate) headroom: Mutex<BTreeMap<BackendId, u64>>,
     unplaced: Mutex<BTreeSet<BlobId>>,
 }
 
 /// A replica or shard that a repair or drain has no space for.
-pub(in crate::jobs) struct Unplaced {
-    pub(in crate::jobs) blob: BlobId,
-    pub(in crate::jobs) bytes: u64,
+pub(crate) struct Unplaced {
+    pub(crate) blob: BlobId,
+    pub(crate) bytes: u64,
     /// The full backends that could take it.
-    pub(in crate::jobs) backends: Vec<u32>,
+    pub(crate) backends: Vec<u32>,
 }
 
 impl Shortage {
-    pub(in crate::jobs) fn is_urgent(&self) -> bool {
+    pub(crate) fn is_urgent(&self) -> bool {
         self.urgent_at.lock().is_some_and(|at| at.age() < URGENCY_LASTS)
     }
 
-    pub(in crate::jobs) fn headroom_on(&self, backend: BackendId) -> u64 {
+    pub(crate) fn headroom_on(&self, backend: BackendId) -> u64 {
         self.headroom.lock().get(&backend).copied().unwrap_or(0)
     }
 
-    pub(in crate::jobs) fn note_unplaced(&self, blob: BlobId) {
+    pub(crate) fn note_unplaced(&self, blob: BlobId) {
         let mut unplaced = self.unplaced.lock();
         if unplaced.len() < SAMPLE {
             unplaced.insert(blob);
         }
     }
 
-    pub(in crate::jobs) fn note_page(
+    pub(crate) fn note_page(
         &self,
         attached: &Backends,
         view: &View,
@@ -71,12 +71,12 @@ impl Shortage {
         Ok(())
     }
 
-    pub(in crate::jobs) fn has_unplaced(&self) -> bool {
+    pub(crate) fn has_unplaced(&self) -> bool {
         !self.unplaced.lock().is_empty()
     }
 
     /// The noted blobs that still lack space. Forgets the others.
-    pub(in crate::jobs) fn unplaced(
+    pub(crate) fn unplaced(
         &self,
         attached: &Backends,
         view: &View,
@@ -148,7 +148,7 @@ impl Shortage {
 
 impl Shared {
     /// Completes at the next tick, or sooner while clients need space.
-    pub(in crate::jobs) async fn next_collection(&self) {
+    pub(crate) async fn next_collection(&self) {
         let urgent = async {
             next_tick(self.times.repair_tick).await;
             while !self.shortage.is_urgent() {

@@ -28,7 +28,7 @@ const SWEEPS_PER_LOOK: usize = 16;
 
 /// What a sweep came to.
 #[derive(Debug)]
-pub(in crate::jobs) enum Swept {
+pub(crate) enum Swept {
     /// Nothing without a row was there.
     Clean,
     /// Nothing without a row is left.
@@ -41,9 +41,9 @@ pub(in crate::jobs) enum Swept {
 
 /// The epochs that this node has swept before their time, with the backend.
 #[derive(Debug, Default)]
-pub(in crate::jobs) struct EarlySweeps(Mutex<BTreeSet<(BackendId, EpochId)>>);
+pub(crate) struct EarlySweeps(Mutex<BTreeSet<(BackendId, EpochId)>>);
 
-pub(in crate::jobs) struct Sweep {
+pub(crate) struct Sweep {
     /// Sweeps of whole backends, which an operator requests. They have tasks of their own because they can take hours.
     thorough: PerBackend,
     /// The count of run requests at the last turn. Requests from before this node led are ignored, or every election
@@ -52,7 +52,7 @@ pub(in crate::jobs) struct Sweep {
 }
 
 impl Sweep {
-    pub(in crate::jobs) fn new(shared: &Shared) -> Self {
+    pub(crate) fn new(shared: &Shared) -> Self {
         let mut sweep = Self {
             thorough: PerBackend::default(),
             requests: None,
@@ -112,7 +112,7 @@ impl Job for Sweep {
 impl Shared {
     /// The sweeps that are due on a backend. What cannot be swept wholly holds up no other epoch; where
     /// the backend fails as a whole, all wait for the next turn.
-    pub(in crate::jobs) async fn sweep_on(
+    pub(crate) async fn sweep_on(
         &self,
         attached: &AttachedBackend,
         sealed: &SealedEpochs,
@@ -209,11 +209,7 @@ impl Shared {
     }
 
     /// Finds what a backend has kept in epochs that are forgotten. Tried once: each try lists all that lies there.
-    pub(in crate::jobs) async fn sweep_ended(
-        &self,
-        attached: &AttachedBackend,
-        stopped: &watch::Receiver<bool>,
-    ) {
+    pub(crate) async fn sweep_ended(&self, attached: &AttachedBackend, stopped: &watch::Receiver<bool>) {
         let task = SweepTask::ended_epochs(self.incarnation.counter);
         let warn = |error: &(dyn std::error::Error + 'static)| {
             tracing::warn!(backend = %attached.backend.name(), error, "failed to sweep ended epochs; request the \
@@ -249,11 +245,7 @@ impl Shared {
         sealed.plan_sweeps(backend, &second, usize::MAX)
     }
 
-    pub(in crate::jobs) async fn record(
-        &self,
-        attached: &AttachedBackend,
-        task: &SweepTask,
-    ) -> Result<(), JobError> {
+    pub(crate) async fn record(&self, attached: &AttachedBackend, task: &SweepTask) -> Result<(), JobError> {
         let mark = SweepMark {
             backend: attached.id,
             pass: task.pass,
@@ -262,7 +254,7 @@ impl Shared {
     }
 
     /// Forgets sealed epochs that lie on no backend.
-    pub(in crate::jobs) async fn forget_due(&self, sealed: &SealedEpochs) -> Result<(), JobError> {
+    pub(crate) async fn forget_due(&self, sealed: &SealedEpochs) -> Result<(), JobError> {
         for epoch in sealed.plan_forgetting(SWEEPS_PER_LOOK) {
             self.record_sweeps(epoch, Vec::new()).await?;
         }
@@ -281,7 +273,7 @@ impl Shared {
         }
     }
 
-    pub(in crate::jobs) async fn sweep(
+    pub(crate) async fn sweep(
         &self,
         attached: &AttachedBackend,
         task: &SweepTask,

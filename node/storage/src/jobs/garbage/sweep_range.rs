@@ -7,7 +7,7 @@ use raft_types::{ClusterId, EpochId, Incarnation, IncarnationCounter, PhysicalKe
 
 /// The keys of one epoch, or of whole incarnations.
 #[derive(Debug)]
-pub(in crate::jobs) struct SweepRange {
+pub(crate) struct SweepRange {
     cluster: ClusterId,
     /// The prefix of the backend.
     prefix: KeyPrefix,
@@ -29,7 +29,7 @@ enum Within {
 }
 
 impl SweepRange {
-    pub(in crate::jobs) fn new(
+    pub(crate) fn new(
         cluster: ClusterId,
         incarnation: Incarnation,
         task: &SweepTask,
@@ -54,7 +54,7 @@ impl SweepRange {
     }
 
     /// The folder that is listed.
-    pub(in crate::jobs) fn prefix(&self) -> Result<KeyPrefix, KeyError> {
+    pub(crate) fn prefix(&self) -> Result<KeyPrefix, KeyError> {
         match &self.within {
             Within::Epoch(incarnation, epoch) => {
                 let below = PhysicalKey::epoch_prefix(self.cluster, *incarnation, *epoch);
@@ -70,7 +70,7 @@ impl SweepRange {
     }
 
     /// Where in it the listing begins.
-    pub(in crate::jobs) fn begin(&self) -> Option<Position> {
+    pub(crate) fn begin(&self) -> Option<Position> {
         match &self.within {
             Within::Epoch(..) | Within::Incarnation(_) => None,
             Within::Incarnations { from, .. } => (self.order == ListOrder::ByKey).then(|| Position {
@@ -81,7 +81,7 @@ impl SweepRange {
     }
 
     /// Whether nothing of the range comes after a position.
-    pub(in crate::jobs) fn is_past(&self, position: &Position) -> bool {
+    pub(crate) fn is_past(&self, position: &Position) -> bool {
         match &self.within {
             Within::Epoch(..) | Within::Incarnation(_) => false,
             Within::Incarnations { until, .. } => {
@@ -99,7 +99,7 @@ impl SweepRange {
     }
 
     /// The attempt that lies under a key, where that is strictly one of the range.
-    pub(in crate::jobs) fn attempt(&mut self, key: &str) -> Option<PhysicalKey> {
+    pub(crate) fn attempt(&mut self, key: &str) -> Option<PhysicalKey> {
         let physical: PhysicalKey = key.strip_prefix(self.prefix.as_str())?.parse().ok()?;
         if physical.cluster != self.cluster {
             return None;
@@ -123,7 +123,7 @@ impl SweepRange {
     }
 
     /// The folders that may be empty after the sweep.
-    pub(in crate::jobs) fn folders(&self) -> Vec<String> {
+    pub(crate) fn folders(&self) -> Vec<String> {
         let below = match &self.within {
             Within::Epoch(incarnation, epoch) => {
                 vec![PhysicalKey::epoch_prefix(self.cluster, *incarnation, *epoch)]

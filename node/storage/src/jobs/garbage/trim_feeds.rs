@@ -9,7 +9,7 @@ use crate::jobs::{AfterRecovery, JobError, Shared, next_tick};
 
 const TICKS_BETWEEN_PASSES: u32 = 60;
 
-pub(in crate::jobs) struct TrimFeeds;
+pub(crate) struct TrimFeeds;
 
 impl Job for TrimFeeds {
     const SCOPE: Scope = Scope::Leader("trim-feeds");

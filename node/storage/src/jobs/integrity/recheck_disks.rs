@@ -39,7 +39,7 @@ const SAMPLE_WRITES: usize = 8;
 const SAMPLE_RANDOM: usize = 256;
 
 #[derive(Default)]
-pub(in crate::jobs) struct RecheckDisks {
+pub(crate) struct RecheckDisks {
     tasks: PerBackend,
     /// The disks that were checked since the rollback. That check starts over after a restart.
     checked: Arc<Mutex<BTreeSet<BackendId>>>,
@@ -285,10 +285,7 @@ impl DiskCheck {
 }
 
 /// Whether the disk has lost one of a bounded sample of its replicas.
-pub(in crate::jobs) async fn lacks_sampled_replica(
-    shared: &Shared,
-    disk: BackendId,
-) -> Result<bool, JobError> {
+pub(crate) async fn lacks_sampled_replica(shared: &Shared, disk: BackendId) -> Result<bool, JobError> {
     shared.metadata.handle().read().await?;
     for blob in draw_sample(shared, disk).await? {
         if lacks_blob(shared, disk, blob).await? {

@@ -44,7 +44,7 @@ struct Cursor {
 }
 
 /// One disk's row.
-pub(in crate::jobs) struct Requests {
+pub(crate) struct Requests {
     disk: BackendId,
     count: u64,
     cursor: Cursor,
@@ -52,7 +52,7 @@ pub(in crate::jobs) struct Requests {
 }
 
 impl Requests {
-    pub(in crate::jobs) fn read(tables: &impl ReadTables, disk: BackendId) -> Result<Self, Fault> {
+    pub(crate) fn read(tables: &impl ReadTables, disk: BackendId) -> Result<Self, Fault> {
         let row = JobRow::Recheck(disk);
         let record = job_rows::record(tables, row)?;
         Ok(Self {
@@ -63,23 +63,23 @@ impl Requests {
         })
     }
 
-    pub(in crate::jobs) fn are_open(&self) -> bool {
+    pub(crate) fn are_open(&self) -> bool {
         self.count > self.cursor.served
     }
 
     /// Whether a scan is yet to begin, which makes another request unnecessary.
-    pub(in crate::jobs) fn await_scan(&self) -> bool {
+    pub(crate) fn await_scan(&self) -> bool {
         self.count > self.cursor.begun
     }
 
     /// Whether a scan can start or resume. An early scan is repeated only once the earlier epochs are fenced.
-    pub(in crate::jobs) fn are_due(&self, tables: &impl ReadTables) -> Result<bool, Fault> {
+    pub(crate) fn are_due(&self, tables: &impl ReadTables) -> Result<bool, Fault> {
         let awaits_fence = self.cursor.is_early && self.cursor.after.is_empty() && !self.await_scan();
         Ok(self.are_open() && (!awaits_fence || self.are_epochs_fenced(tables)?))
     }
 
     /// Whether the check can end only after this epoch.
-    pub(in crate::jobs) fn wait_for(&self, epoch: &EpochRecord) -> bool {
+    pub(crate) fn wait_for(&self, epoch: &EpochRecord) -> bool {
         self.are_open() && epoch.opened_index <= self.cursor.opened_index
     }
 
@@ -98,7 +98,7 @@ impl Requests {
     }
 
     /// Resumes the interrupted scan, or begins one that serves all requests so far. Returns its position.
-    pub(in crate::jobs) async fn begin(&mut self, shared: &Shared) -> Result<Option<BlobId>, JobError> {
+    pub(crate) async fn begin(&mut self, shared: &Shared) -> Result<Option<BlobId>, JobError> {
         let after = self.cursor.after.as_ref().try_into().ok().map(BlobId);
         if after.is_some() {
             return Ok(after);
@@ -124,12 +124,12 @@ impl Requests {
         }
     }
 
-    pub(in crate::jobs) async fn advance(&mut self, shared: &Shared, after: BlobId) -> Result<(), JobError> {
+    pub(crate) async fn advance(&mut self, shared: &Shared, after: BlobId) -> Result<(), JobError> {
         self.cursor.after = Bytes::copy_from_slice(&after.0);
         self.save(shared).await
     }
 
-    pub(in crate::jobs) async fn finish(&mut self, shared: &Shared) -> Result<(), JobError> {
+    pub(crate) async fn finish(&mut self, shared: &Shared) -> Result<(), JobError> {
         if !self.cursor.is_early {
             self.cursor.served = self.cursor.begun;
         }
@@ -164,7 +164,7 @@ pub fn is_rechecking(tables: &impl ReadTables, disk: BackendId) -> Result<bool, 
         && queries::backend(tables, disk)?.is_some_and(|row| row.state.takes_replicas()))
 }
 
-pub(in crate::jobs) async fn request(metadata: &Metadata, disk: &BackendName) -> Result<(), JobError> {
+pub(crate) async fn request(metadata: &Metadata, disk: &BackendName) -> Result<(), JobError> {
     let has_rows = queries::has_feature(&metadata.local(), Feature::JobControl)?;
     let found = queries::backend_by_name(&metadata.local(), disk)?;
     match found {

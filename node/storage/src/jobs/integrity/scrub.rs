@@ -29,7 +29,7 @@ const LONGEST_RUN: f64 = 1.0 / 30.0;
 const SHORTEST_SAMPLE: Duration = Duration::from_hours(1);
 
 #[derive(Default)]
-pub(in crate::jobs) struct Scrub {
+pub(crate) struct Scrub {
     /// The period at the last step, which the problem in the status refers to.
     period: Option<Duration>,
 }

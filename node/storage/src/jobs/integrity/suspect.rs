@@ -16,9 +16,9 @@ use crate::replicas::Suspicion;
 /// which status shows it.
 const IDLE_TICKS: u32 = 45;
 
-pub(in crate::jobs) struct MarkSuspects {
-    pub(in crate::jobs) queue: mpsc::Receiver<Suspicion>,
-    pub(in crate::jobs) next: Option<Suspicion>,
+pub(crate) struct MarkSuspects {
+    pub(crate) queue: mpsc::Receiver<Suspicion>,
+    pub(crate) next: Option<Suspicion>,
 }
 
 impl Job for MarkSuspects {
@@ -45,7 +45,7 @@ impl Job for MarkSuspects {
 impl Shared {
     /// Verifies the backend's identity first: if a directory is unmounted or was replaced, a missing file is no
     /// evidence against the replica.
-    pub(in crate::jobs) async fn report(&self, suspicion: Suspicion) -> Result<(), JobError> {
+    pub(crate) async fn report(&self, suspicion: Suspicion) -> Result<(), JobError> {
         let Suspicion { blob, address } = suspicion;
         let Some(attached) = self.backends.get(address.backend) else {
             return Ok(());
@@ -91,7 +91,7 @@ impl Shared {
     }
 
     /// The caller must have verified the backend's identity.
-    pub(in crate::jobs) async fn mark_suspect(&self, suspicion: Suspicion) -> Result<(), JobError> {
+    pub(crate) async fn mark_suspect(&self, suspicion: Suspicion) -> Result<(), JobError> {
         let Suspicion { blob, address } = suspicion;
         match self
             .metadata

@@ -17,7 +17,7 @@ use crate::metadata::Metadata;
 const EARLY_RUN_AT: f64 = 0.25;
 
 /// What the last run has established. It must be dropped if a run is interrupted.
-pub(in crate::jobs) struct Baselines {
+pub(crate) struct Baselines {
     watch: RowWatch,
     /// How full the last run left the watch.
     left_over: f64,
@@ -32,7 +32,7 @@ struct Baseline {
 }
 
 impl Baselines {
-    pub(in crate::jobs) fn new(metadata: &Metadata) -> Self {
+    pub(crate) fn new(metadata: &Metadata) -> Self {
         Self {
             watch: metadata.handle().watch_rows(),
             left_over: 0.0,
@@ -58,7 +58,7 @@ impl Baselines {
     }
 
     /// Narrows a scan if that is safe. Must precede the view of its first page.
-    pub(in crate::jobs) fn begin_scan(&self, scan: &mut ExpiryScan) {
+    pub(crate) fn begin_scan(&self, scan: &mut ExpiryScan) {
         let written = self.take_written(scan);
         if let Some(keys) = written
             && let Some(baseline) = self.last_run.get(&scan.bucket)
@@ -70,7 +70,7 @@ impl Baselines {
     }
 
     /// Has the next run check these keys again, because a retention can end without a write.
-    pub(in crate::jobs) fn recheck(&self, scan: &ExpiryScan, expired: &[Expired]) {
+    pub(crate) fn recheck(&self, scan: &ExpiryScan, expired: &[Expired]) {
         for item in expired {
             let row = CurrentKey {
                 bucket: scan.bucket,
@@ -80,7 +80,7 @@ impl Baselines {
         }
     }
 
-    pub(in crate::jobs) fn end_scan(&mut self, scan: ExpiryScan) {
+    pub(crate) fn end_scan(&mut self, scan: ExpiryScan) {
         if scan.is_resumed {
             return;
         }
@@ -93,7 +93,7 @@ impl Baselines {
     }
 
     /// Also forgets the buckets that are gone or have no rules any more.
-    pub(in crate::jobs) fn end_run(&mut self) {
+    pub(crate) fn end_run(&mut self) {
         self.last_run = std::mem::take(&mut self.this_run);
         let prefixes = self
             .last_run

@@ -15,7 +15,7 @@ use crate::replicas::{BackendView, Backends};
 const SAMPLE: usize = 256;
 
 /// The text for `status`, if one of the `unplaced` blobs fits after a rebalance, but not after garbage collection alone.
-pub(in crate::jobs) fn rebalance_advice(
+pub(crate) fn rebalance_advice(
     backends: &Backends,
     view: &View,
     goals: &Goals,

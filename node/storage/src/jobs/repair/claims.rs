@@ -8,7 +8,7 @@ use raft_types::BlobId;
 
 /// The blobs that have a visit on this node. Clones are the same set.
 #[derive(Debug, Clone, Default)]
-pub(in crate::jobs) struct Claims(Arc<Mutex<BTreeSet<BlobId>>>);
+pub(crate) struct Claims(Arc<Mutex<BTreeSet<BlobId>>>);
 
 /// Keeps other visits off a blob until it is dropped.
 #[derive(Debug)]

@@ -153,7 +153,7 @@ struct StartedMove {
 }
 
 #[derive(Debug)]
-pub(in crate::jobs) struct Rebalance {
+pub(crate) struct Rebalance {
     shared: Shared,
     pool: WorkerPool,
 }
@@ -206,7 +206,7 @@ impl Job for Rebalance {
 }
 
 impl Rebalance {
-    pub(in crate::jobs) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
+    pub(crate) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
         Self {
             shared: shared.clone(),
             pool: WorkerPool::new(JobId::Rebalance, shared, claims, stopped),

@@ -97,7 +97,7 @@ fn is_mass(blobs: &Suspicions, files: &Suspicions, replicas: u64) -> bool {
 }
 
 /// Keeps the suspects of the next minute from raising the alarm, because their cause is known.
-pub(in crate::jobs) async fn expect_suspects(shared: &Shared) -> Result<(), JobError> {
+pub(crate) async fn expect_suspects(shared: &Shared) -> Result<(), JobError> {
     let cursor = shared.job_record(JobId::Repair)?.cursor;
     let now = shared.metadata.agreed_now();
     let until = now.0 + 60_000;

@@ -31,7 +31,7 @@ pub(super) enum CopyError {
 }
 
 /// `content` with the length and checksum of the file that stores `replica`, which differ for a shard.
-pub(in crate::jobs) fn file_of(content: &BlobContent, replica: &Replica) -> BlobContent {
+pub(crate) fn file_of(content: &BlobContent, replica: &Replica) -> BlobContent {
     BlobContent {
         stored: replica.stored(content),
         crc: replica.crc(content),

@@ -43,7 +43,7 @@ const IDLE_REST: u32 = 11;
 
 /// Walks at once when the policy changes, and then at pauses that double while it finds nothing to do.
 #[derive(Debug)]
-pub(in crate::jobs) struct Walk {
+pub(crate) struct Walk {
     shared: Shared,
     pool: WorkerPool,
     pause: Duration,
@@ -90,7 +90,7 @@ impl Job for Walk {
 }
 
 impl Walk {
-    pub(in crate::jobs) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
+    pub(crate) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
         Self {
             shared: shared.clone(),
             pool: WorkerPool::new(JobId::Replicate, shared, claims, stopped),
@@ -102,7 +102,7 @@ impl Walk {
     }
 
     /// Makes a pass if one is due.
-    pub(in crate::jobs) async fn turn(&mut self, requested: bool) -> Result<(), JobError> {
+    pub(crate) async fn turn(&mut self, requested: bool) -> Result<(), JobError> {
         if !self.pool.context.may_run() {
             self.pool.stand_by();
             self.baseline = None;
@@ -128,12 +128,12 @@ impl Walk {
     }
 
     /// Keeps the baseline valid between rounds.
-    pub(in crate::jobs) async fn catch_up(&mut self) -> Result<(), JobError> {
+    pub(crate) async fn catch_up(&mut self) -> Result<(), JobError> {
         Baseline::catch_up(&mut self.baseline, &self.pool.context).await
     }
 
     /// Confirms the baseline, or else makes a full pass. Returns how long to rest.
-    pub(in crate::jobs) async fn round(&mut self) -> Result<Duration, JobError> {
+    pub(crate) async fn round(&mut self) -> Result<Duration, JobError> {
         if let Some(mut baseline) = self.baseline.take()
             && let Some(confirmed) = baseline.confirm(&self.pool.context).await?
         {

@@ -28,7 +28,7 @@ const GAUGES: [(Lane, &str); 2] = [
 
 /// Goes through all work rows in every pass. One that cannot be helped costs a look at its blob and no request.
 #[derive(Debug)]
-pub(in crate::jobs) struct Repair {
+pub(crate) struct Repair {
     shared: Shared,
     pool: WorkerPool,
     alarm: SafetyStop,
@@ -75,7 +75,7 @@ impl Job for Repair {
 }
 
 impl Repair {
-    pub(in crate::jobs) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
+    pub(crate) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
         Self {
             shared: shared.clone(),
             pool: WorkerPool::new(JobId::Repair, shared, claims, stopped),
@@ -87,7 +87,7 @@ impl Repair {
     }
 
     /// Makes a pass if one is due.
-    pub(in crate::jobs) async fn turn(&mut self, requested: bool) -> Result<(), JobError> {
+    pub(crate) async fn turn(&mut self, requested: bool) -> Result<(), JobError> {
         self.alarm.show(&self.shared)?;
         if !self.pool.context.may_run() {
             self.pool.stand_by();

@@ -105,7 +105,7 @@ impl LocalNodeStatus {
     }
 
     /// The revision of the settings in effect on this node.
-    pub(in crate::jobs) fn settings_revision(&self) -> u64 {
+    pub(crate) fn settings_revision(&self) -> u64 {
         self.settings.load().revision
     }
 
@@ -128,13 +128,7 @@ impl LocalNodeStatus {
         self.set_problem_after(code.delay(), code, subject, what);
     }
 
-    pub(in crate::jobs) fn set_problem_after(
-        &self,
-        delay: Duration,
-        code: Code,
-        subject: &str,
-        what: Option<String>,
-    ) {
+    pub(crate) fn set_problem_after(&self, delay: Duration, code: Code, subject: &str, what: Option<String>) {
         let key = (code, subject.to_owned());
         let mut problems = self.problems.lock();
         let earlier = problems.remove(&key);

@@ -11,7 +11,7 @@ use crate::node_report::{About, NodeReport};
 const INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
-pub(in crate::jobs) struct SendReports {
+pub(crate) struct SendReports {
     logged: Option<raft::ReportError>,
 }
 
@@ -47,7 +47,7 @@ impl Job for SendReports {
 }
 
 impl Shared {
-    pub(in crate::jobs) fn own_report(&self) -> NodeReport {
+    pub(crate) fn own_report(&self) -> NodeReport {
         let attached = self.backends.all();
         let ours = attached.iter().filter(|attached| attached.takes_writes());
         NodeReport {

@@ -21,10 +21,10 @@ const USED_UP: f64 = 0.995;
 /// The fractions of a budget that are logged when they are reached.
 const THRESHOLDS: [f64; 4] = [0.5, 0.8, 0.95, USED_UP];
 
-pub(in crate::jobs) struct ReportUsage {
-    pub(in crate::jobs) clients_flushed: Instant,
+pub(crate) struct ReportUsage {
+    pub(crate) clients_flushed: Instant,
     /// How many of the thresholds each budget has reached, by backend and budget name.
-    pub(in crate::jobs) reached: HashMap<(String, String), usize>,
+    pub(crate) reached: HashMap<(String, String), usize>,
 }
 
 impl Job for ReportUsage {

@@ -76,7 +76,7 @@ impl Status {
 /// One turn of a job; ends when it is dropped or the next one begins. What it holds back is shown until the next one
 /// has ended.
 #[derive(Debug)]
-pub(in crate::jobs) struct Pass {
+pub(crate) struct Pass {
     registry: Arc<JobStatusRegistry>,
     lane: Lane,
     number: u64,
@@ -95,7 +95,7 @@ impl JobStatusRegistry {
         self.holdable.lock().clone()
     }
 
-    pub(in crate::jobs) fn begin(self: &Arc<Self>, job: JobId, backend: Option<BackendId>) -> Pass {
+    pub(crate) fn begin(self: &Arc<Self>, job: JobId, backend: Option<BackendId>) -> Pass {
         let lane = (job, backend);
         let mut lanes = self.lanes.lock();
         let status = lanes.entry(lane).or_default();
@@ -111,7 +111,7 @@ impl JobStatusRegistry {
     }
 
     /// Whether `requested` exceeds the number of run requests handled so far. If so, resets the job's backoff.
-    pub(in crate::jobs) fn follow_runs(&self, job: JobId, requested: u64) -> bool {
+    pub(crate) fn follow_runs(&self, job: JobId, requested: u64) -> bool {
         if self.runs.lock().insert(job, requested).unwrap_or(0) >= requested {
             return false;
         }
@@ -122,7 +122,7 @@ impl JobStatusRegistry {
     }
 
     /// Counts a turn of a job on a backend; `false` where it is left out after failures.
-    pub(in crate::jobs) fn take_turn(&self, job: JobId, backend: BackendId) -> bool {
+    pub(crate) fn take_turn(&self, job: JobId, backend: BackendId) -> bool {
         let mut lanes = self.lanes.lock();
         let status = lanes.entry((job, Some(backend))).or_default();
         let is_due = status.rest == 0;
@@ -131,7 +131,7 @@ impl JobStatusRegistry {
     }
 
     /// The items that a job has left on a backend where it keeps failing.
-    pub(in crate::jobs) fn stuck(&self, job: JobId, backend: BackendId) -> u64 {
+    pub(crate) fn stuck(&self, job: JobId, backend: BackendId) -> u64 {
         let lanes = self.lanes.lock();
         let report = lanes.get(&(job, Some(backend))).map(|status| &status.report);
         report
@@ -140,7 +140,7 @@ impl JobStatusRegistry {
     }
 
     /// Forgets every status: another node leads.
-    pub(in crate::jobs) fn clear(&self) {
+    pub(crate) fn clear(&self) {
         self.lanes.lock().clear();
     }
 
@@ -163,19 +163,19 @@ impl JobStatusRegistry {
 
 impl Pass {
     /// Adds to the work that was done.
-    pub(in crate::jobs) fn advance(&self, items: u64, bytes: u64) {
+    pub(crate) fn advance(&self, items: u64, bytes: u64) {
         self.update(|Status { report, .. }| {
             report.items = report.items.saturating_add(items);
             report.bytes = report.bytes.saturating_add(bytes);
         });
     }
 
-    pub(in crate::jobs) fn set_remaining(&self, items: u64) {
+    pub(crate) fn set_remaining(&self, items: u64) {
         self.update(|status| status.report.remaining = Some(items));
     }
 
     /// Adds to what is held back for a reason; 0 where it is not counted.
-    pub(in crate::jobs) fn hold(&self, reason: impl Display, items: u64) {
+    pub(crate) fn hold(&self, reason: impl Display, items: u64) {
         let reason = reason.to_string();
         self.update(|Status { held, .. }| {
             if held.len() < REASONS || held.contains_key(&reason) {

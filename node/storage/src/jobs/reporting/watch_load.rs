@@ -13,7 +13,7 @@ use crate::replicas::Capacity;
 const ACTIVE_REQUESTS: u64 = 10;
 
 impl Shared {
-    pub(in crate::jobs) fn follow_load(&self, nodes: &[About]) -> Result<(), JobError> {
+    pub(crate) fn follow_load(&self, nodes: &[About]) -> Result<(), JobError> {
         let since = (now().0 / ACTIVITY_INTERVAL_MS).saturating_sub(1);
         let intervals = nodes.iter().flat_map(|node| node.activity.range(since..));
         let requests: u64 = intervals.map(|(_, activity)| activity.requests).sum();

@@ -94,7 +94,7 @@ impl JobId {
         }
     }
 
-    pub(in crate::jobs) fn count_scanned(self, rows: usize) {
+    pub(crate) fn count_scanned(self, rows: usize) {
         metrics::counter!(names::JOB_SCANNED_ROWS, "job" => self.name()).increment(rows as u64);
     }
 
@@ -107,7 +107,7 @@ impl JobId {
 impl Shared {
     /// Whether this node leads, the job is not paused, no rebuild waits to be accepted, and no conflict stops the job.
     /// Asked before every batch.
-    pub(in crate::jobs) fn may_run(&self, job: JobId) -> bool {
+    pub(crate) fn may_run(&self, job: JobId) -> bool {
         if !self.metadata.leads() {
             return false;
         }
@@ -129,12 +129,12 @@ impl Shared {
         Ok(queries::rebuild_pending(&view)? || (Conflict::read(&view)?.is_some() && is_destructive()))
     }
 
-    pub(in crate::jobs) fn job_record(&self, job: JobId) -> Result<JobRecord, JobError> {
+    pub(crate) fn job_record(&self, job: JobId) -> Result<JobRecord, JobError> {
         Ok(queries::job(&self.metadata.local(), job.name())?)
     }
 
     /// Whether an operator has asked the job to run since this was called last.
-    pub(in crate::jobs) fn take_run_request(&self, job: JobId) -> bool {
+    pub(crate) fn take_run_request(&self, job: JobId) -> bool {
         // A row that cannot be read is reported by `may_run`.
         self.job_record(job).is_ok_and(|record| {
             self.local_status
@@ -144,12 +144,7 @@ impl Shared {
     }
 
     /// Moves a job's cursor; `false` where another leader has. Keeps nothing while the feature level has no cursors.
-    pub(in crate::jobs) async fn save_cursor(
-        &self,
-        job: JobId,
-        from: Bytes,
-        to: Bytes,
-    ) -> Result<bool, JobError> {
+    pub(crate) async fn save_cursor(&self, job: JobId, from: Bytes, to: Bytes) -> Result<bool, JobError> {
         if !queries::has_feature(&self.metadata.local(), Feature::JobControl)? {
             return Ok(true);
         }
@@ -158,7 +153,7 @@ impl Shared {
     }
 
     /// Pauses a job until an operator resumes it.
-    pub(in crate::jobs) async fn pause(&self, job: JobId, reason: &str) -> Result<(), JobError> {
+    pub(crate) async fn pause(&self, job: JobId, reason: &str) -> Result<(), JobError> {
         if !queries::has_feature(&self.metadata.local(), Feature::JobControl)? {
             return Err(JobError::LevelTooLow(Feature::JobControl));
         }
@@ -168,7 +163,7 @@ impl Shared {
     }
 
     /// Executes a command. Returns `false` if its rows have changed since they were read.
-    pub(in crate::jobs) async fn compare_and_set(&self, command: Command) -> Result<bool, JobError> {
+    pub(crate) async fn compare_and_set(&self, command: Command) -> Result<bool, JobError> {
         let name = command.name();
         match self.metadata.execute(command).await? {
             Outcome::Done => Ok(true),
@@ -181,7 +176,7 @@ impl Shared {
     }
 
     /// Reads a page of the blob table off the threads that serve clients.
-    pub(in crate::jobs) async fn blobs_after(
+    pub(crate) async fn blobs_after(
         &self,
         after: Option<BlobId>,
         limit: usize,
@@ -190,12 +185,12 @@ impl Shared {
         Ok(raft_time::spawn_blocking(move || queries::blobs_after(&view, after, limit.max(1))).await??)
     }
 
-    pub(in crate::jobs) fn begin_pass(&self, job: JobId, backend: Option<BackendId>) -> Pass {
+    pub(crate) fn begin_pass(&self, job: JobId, backend: Option<BackendId>) -> Pass {
         self.local_status.job_status.begin(job, backend)
     }
 
     /// The backend, if a job may send it requests. Where not, that is shown.
-    pub(in crate::jobs) fn usable_for(&self, job: JobId, backend: BackendId) -> Option<Arc<AttachedBackend>> {
+    pub(crate) fn usable_for(&self, job: JobId, backend: BackendId) -> Option<Arc<AttachedBackend>> {
         let attached = self
             .backends
             .get(backend)
@@ -208,7 +203,7 @@ impl Shared {
     }
 
     /// The backends whose rows are `wanted`; none where they cannot be read, which is reported.
-    pub(in crate::jobs) fn backends_where(
+    pub(crate) fn backends_where(
         &self,
         job: JobId,
         wanted: impl Fn(&BackendRecord) -> bool,

@@ -7,18 +7,14 @@ use tokio::task::{Id, JoinError, JoinSet};
 
 /// At most one task per backend. Dropping it ends them.
 #[derive(Debug, Default)]
-pub(in crate::jobs) struct PerBackend {
+pub(crate) struct PerBackend {
     tasks: JoinSet<()>,
     busy: HashMap<Id, BackendId>,
 }
 
 impl PerBackend {
     /// Starts `work` on a backend, unless it is still at work on it from an earlier turn.
-    pub(in crate::jobs) fn start(
-        &mut self,
-        backend: BackendId,
-        work: impl Future<Output = ()> + Send + 'static,
-    ) {
+    pub(crate) fn start(&mut self, backend: BackendId, work: impl Future<Output = ()> + Send + 'static) {
         if !self.is_busy(backend) {
             let id = self.tasks.spawn(work).id();
             self.busy.insert(id, backend);
@@ -26,7 +22,7 @@ impl PerBackend {
     }
 
     /// Waits for all tasks.
-    pub(in crate::jobs) async fn finish(mut self) {
+    pub(crate) async fn finish(mut self) {
         while let Some(ended) = self.tasks.join_next_with_id().await {
             self.note_end(ended);
         }

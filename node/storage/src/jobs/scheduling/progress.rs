@@ -13,7 +13,7 @@ use crate::jobs::{JobError, JobId, Shared, millis};
 
 /// The milliseconds that a schedule has waited since a saved time. A time in the future comes from a wrong clock, and
 /// makes every schedule due.
-pub(in crate::jobs) fn waited_since(saved: MillisUtc, now: MillisUtc) -> u64 {
+pub(crate) fn waited_since(saved: MillisUtc, now: MillisUtc) -> u64 {
     if saved > now.plus_millis(2 * millis(raft::TOLERANCE)) {
         return u64::MAX;
     }
@@ -54,12 +54,12 @@ pub struct Progress {
 pub struct ObjectWalk {
     /// The last bucket that is done; empty before the first.
     #[prost(string, tag = "1")]
-    pub(in crate::jobs) after_bucket: String,
+    pub(crate) after_bucket: String,
     /// The keys of the next bucket are done up to here.
     #[prost(bytes = "bytes", tag = "2")]
-    pub(in crate::jobs) after_key: Bytes,
+    pub(crate) after_key: Bytes,
     #[prost(bool, tag = "3")]
-    pub(in crate::jobs) has_rewritten: bool,
+    pub(crate) has_rewritten: bool,
     /// Versions that were looked at.
     #[prost(uint64, tag = "4")]
     pub checked: u64,
@@ -68,10 +68,10 @@ pub struct ObjectWalk {
     pub failed: u64,
     /// The bucket that `after_key` is in.
     #[prost(uint64, tag = "6")]
-    pub(in crate::jobs) bucket: u64,
+    pub(crate) bucket: u64,
     /// Whether a version was left for a later walk.
     #[prost(bool, tag = "7")]
-    pub(in crate::jobs) has_deferred: bool,
+    pub(crate) has_deferred: bool,
 }
 
 impl Progress {
@@ -86,7 +86,7 @@ impl Progress {
     }
 
     /// The progress of the run that is in progress, requested or scheduled, if there is one.
-    pub(in crate::jobs) fn due(
+    pub(crate) fn due(
         job: JobId,
         record: &JobRecord,
         interval: Option<Duration>,
@@ -106,15 +106,15 @@ impl Progress {
         Ok(Some(progress))
     }
 
-    pub(in crate::jobs) fn after(&self) -> Option<BlobId> {
+    pub(crate) fn after(&self) -> Option<BlobId> {
         self.after.as_ref().try_into().ok().map(BlobId)
     }
 
-    pub(in crate::jobs) fn set_after(&mut self, blob: Option<BlobId>) {
+    pub(crate) fn set_after(&mut self, blob: Option<BlobId>) {
         self.after = blob.map_or_else(Bytes::new, |blob| Bytes::copy_from_slice(&blob.0));
     }
 
-    pub(in crate::jobs) fn finish(&mut self, now: MillisUtc) {
+    pub(crate) fn finish(&mut self, now: MillisUtc) {
         self.running = false;
         self.finished_ms = now.0;
     }

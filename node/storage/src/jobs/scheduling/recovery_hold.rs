@@ -48,7 +48,7 @@ pub fn holds_sweep(
 
 impl Shared {
     /// Whether a job must do nothing at all. During a [`Conflict`], new work can destroy the other history's data too.
-    pub(in crate::jobs) fn is_held(&self, job: &str, rule: AfterRecovery) -> Result<bool, Fault> {
+    pub(crate) fn is_held(&self, job: &str, rule: AfterRecovery) -> Result<bool, Fault> {
         Ok(match rule {
             AfterRecovery::Harmless => false,
             _ if Conflict::read(&self.metadata.local())?.is_some() => true,
@@ -57,15 +57,12 @@ impl Shared {
         })
     }
 
-    pub(in crate::jobs) fn recovery_hold(&self, job: &str) -> Result<Option<RecoveryHold>, Fault> {
+    pub(crate) fn recovery_hold(&self, job: &str) -> Result<Option<RecoveryHold>, Fault> {
         RecoveryHold::on(&self.metadata.local(), job)
     }
 
     /// A key after all garbage of a backend that is held, if any is.
-    pub(in crate::jobs) fn end_of_held_garbage(
-        &self,
-        backend: BackendId,
-    ) -> Result<Option<GarbageKey>, Fault> {
+    pub(crate) fn end_of_held_garbage(&self, backend: BackendId) -> Result<Option<GarbageKey>, Fault> {
         let Some(hold) = self.recovery_hold(JobId::Collect.name())? else {
             return Ok(None);
         };

@@ -14,22 +14,22 @@ use raft_types::{BackendId, BucketId};
 use crate::objects::StoredBody;
 use crate::replicas::Backends;
 
-pub(in crate::jobs) const LONGEST_DELAY: Duration = Duration::from_secs(3600);
+pub(crate) const LONGEST_DELAY: Duration = Duration::from_secs(3600);
 
 /// The objects that a responding destination may refuse in a row before a transfer backs off, or replication checks it.
 /// More than one, so that a few bad keys do not hold up the others.
-pub(in crate::jobs) const REFUSALS_PER_BACKOFF: u32 = 32;
+pub(crate) const REFUSALS_PER_BACKOFF: u32 = 32;
 
-pub(in crate::jobs) const LAST_QUARTER: &str = "automatic retries leave the last quarter of a monthly budget; raise it, or retry with `holdfast admin jobs run`";
+pub(crate) const LAST_QUARTER: &str = "automatic retries leave the last quarter of a monthly budget; raise it, or retry with `holdfast admin jobs run`";
 
 /// Doubles from `first` to `doubles_to`, and then grows by a quarter, so that a wait adds little to a long outage.
-pub(in crate::jobs) fn next_delay(previous: Duration, first: Duration, doubles_to: Duration) -> Duration {
+pub(crate) fn next_delay(previous: Duration, first: Duration, doubles_to: Duration) -> Duration {
     let doubled = ExponentialBackoff::new(first, doubles_to).after(previous);
     doubled.max(previous * 5 / 4).max(first).min(LONGEST_DELAY)
 }
 
 /// Whether reading an object again leaves the last quarter of the budgets of the backends that would serve it.
-pub(in crate::jobs) fn affords_reread(
+pub(crate) fn affords_reread(
     backends: &Backends,
     view: &View,
     bucket: BucketId,

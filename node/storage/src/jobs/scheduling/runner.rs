@@ -79,7 +79,7 @@ impl BackgroundTasks {
 }
 
 /// Names the job in status if `work` panics. It is not restarted, because its state may be half changed.
-pub(in crate::jobs) async fn supervise(
+pub(crate) async fn supervise(
     name: &'static str,
     status: Arc<LocalNodeStatus>,
     work: BoxFuture<'static, ()>,
@@ -125,13 +125,13 @@ async fn run_steps<T: BackgroundTask>(
     }
 }
 
-pub(in crate::jobs) fn count_failure(job: &'static str) {
+pub(crate) fn count_failure(job: &'static str) {
     metrics::counter!("s3o_job_failures_total", "job" => job).increment(1);
 }
 
 /// Where and when a job may run.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::jobs) enum Scope {
+pub(crate) enum Scope {
     /// On every node. The name labels its failures.
     EveryNode(&'static str),
     /// On the leader.
@@ -141,7 +141,7 @@ pub(in crate::jobs) enum Scope {
 }
 
 impl Scope {
-    pub(in crate::jobs) const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::EveryNode(name) | Self::Leader(name) => name,
             Self::Controlled(id) => id.name(),
@@ -151,7 +151,7 @@ impl Scope {
 
 /// A background task that does bounded work in repeated steps. A failed step is logged and counted, and the next step
 /// is the retry.
-pub(in crate::jobs) trait Job: Send + Sized + 'static {
+pub(crate) trait Job: Send + Sized + 'static {
     const SCOPE: Scope;
     const AFTER_RECOVERY: AfterRecovery;
 
@@ -190,17 +190,17 @@ pub(in crate::jobs) trait Job: Send + Sized + 'static {
 
 /// What a step works with.
 #[derive(Debug)]
-pub(in crate::jobs) struct Turn {
-    pub(in crate::jobs) shared: Shared,
+pub(crate) struct Turn {
+    pub(crate) shared: Shared,
     /// Turns true when the node stops.
-    pub(in crate::jobs) stopped: watch::Receiver<bool>,
+    pub(crate) stopped: watch::Receiver<bool>,
     /// Whether an operator has requested a run since the last step.
-    pub(in crate::jobs) requested: bool,
+    pub(crate) requested: bool,
     backends: PerBackend,
 }
 
 impl Turn {
-    pub(in crate::jobs) fn new(shared: Shared, stopped: watch::Receiver<bool>) -> Self {
+    pub(crate) fn new(shared: Shared, stopped: watch::Receiver<bool>) -> Self {
         Self {
             shared,
             stopped,
@@ -210,7 +210,7 @@ impl Turn {
     }
 
     /// Starts `work` in a task of its own, unless the job is backing off on this backend or still busy there.
-    pub(in crate::jobs) fn on_backend<F>(
+    pub(crate) fn on_backend<F>(
         &mut self,
         job: JobId,
         backend: BackendId,
@@ -250,7 +250,7 @@ impl<J: Job> BackgroundTask for JobTask<J> {
 }
 
 /// Runs a job until the node stops.
-pub(in crate::jobs) fn run<J: Job>(
+pub(crate) fn run<J: Job>(
     job: J,
     shared: Shared,
     mut stopped: watch::Receiver<bool>,
@@ -271,7 +271,7 @@ pub(in crate::jobs) fn run<J: Job>(
 }
 
 /// Runs one step, and returns the job's [successor](Job::successor).
-pub(in crate::jobs) async fn run_once<J: Job>(
+pub(crate) async fn run_once<J: Job>(
     mut job: J,
     shared: Shared,
     stopped: watch::Receiver<bool>,

@@ -45,21 +45,21 @@ impl fmt::Debug for SteppedJob {
 
 /// What a job is built from.
 #[derive(Clone)]
-pub(in crate::jobs) struct Inputs {
-    pub(in crate::jobs) shared: Shared,
-    pub(in crate::jobs) claims: Claims,
-    pub(in crate::jobs) stopped: watch::Receiver<bool>,
+pub(crate) struct Inputs {
+    pub(crate) shared: Shared,
+    pub(crate) claims: Claims,
+    pub(crate) stopped: watch::Receiver<bool>,
 }
 
-pub(in crate::jobs) struct Registry {
+pub(crate) struct Registry {
     inputs: Inputs,
     schedule: Schedule,
-    pub(in crate::jobs) tasks: JoinSet<()>,
-    pub(in crate::jobs) stepped: Vec<SteppedJob>,
+    pub(crate) tasks: JoinSet<()>,
+    pub(crate) stepped: Vec<SteppedJob>,
 }
 
 impl Registry {
-    pub(in crate::jobs) fn new(shared: Shared, stopped: watch::Receiver<bool>, schedule: Schedule) -> Self {
+    pub(crate) fn new(shared: Shared, stopped: watch::Receiver<bool>, schedule: Schedule) -> Self {
         Self {
             inputs: Inputs {
                 shared,
@@ -81,13 +81,13 @@ impl Registry {
     }
 
     /// Runs a job on its timer, whatever the schedule.
-    pub(in crate::jobs) fn spawn<J: Job>(&mut self, job: J) {
+    pub(crate) fn spawn<J: Job>(&mut self, job: J) {
         self.declare::<J>();
         let Inputs { shared, stopped, .. } = self.inputs.clone();
         self.tasks.spawn(runner::run(job, shared, stopped));
     }
 
-    pub(in crate::jobs) fn add<J: Job>(&mut self, build: fn(&Inputs) -> J) {
+    pub(crate) fn add<J: Job>(&mut self, build: fn(&Inputs) -> J) {
         if self.schedule == Schedule::Timed {
             return self.spawn(build(&self.inputs));
         }

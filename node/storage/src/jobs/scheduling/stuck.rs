@@ -10,31 +10,31 @@ use raft_types::{BackendId, RowId};
 /// Rows on which a command hit a broken invariant. A retry would only record another incident, so they are skipped
 /// until the next restart and left to the operator.
 #[derive(Debug, Default)]
-pub(in crate::jobs) struct Stuck {
+pub(crate) struct Stuck {
     releases: Mutex<BTreeSet<RowId>>,
     garbage: Mutex<BTreeSet<(BackendId, GarbageRow)>>,
 }
 
 impl Stuck {
-    pub(in crate::jobs) fn releases(&self) -> BTreeSet<RowId> {
+    pub(crate) fn releases(&self) -> BTreeSet<RowId> {
         self.releases.lock().clone()
     }
 
-    pub(in crate::jobs) fn add_reclaim(&self, row: RowId) {
+    pub(crate) fn add_reclaim(&self, row: RowId) {
         self.releases.lock().insert(row);
     }
 
-    pub(in crate::jobs) fn has_garbage(&self, backend: BackendId, row: GarbageRow) -> bool {
+    pub(crate) fn has_garbage(&self, backend: BackendId, row: GarbageRow) -> bool {
         self.garbage.lock().contains(&(backend, row))
     }
 
-    pub(in crate::jobs) fn add_garbage(&self, backend: BackendId, row: GarbageRow) {
+    pub(crate) fn add_garbage(&self, backend: BackendId, row: GarbageRow) {
         self.garbage.lock().insert((backend, row));
     }
 }
 
 /// Whether a command was rejected for a row and would be again.
-pub(in crate::jobs) fn met_broken_row(outcome: &Outcome) -> bool {
+pub(crate) fn met_broken_row(outcome: &Outcome) -> bool {
     matches!(
         outcome,
         Outcome::Rejected(Rejection::Incident(_) | Rejection::TooLarge)
@@ -44,13 +44,13 @@ pub(in crate::jobs) fn met_broken_row(outcome: &Outcome) -> bool {
 /// Bisects a failing batch to find the items that cause the failure: tries the whole batch, then each half of a part
 /// that fails.
 #[derive(Debug)]
-pub(in crate::jobs) struct Halves<T> {
+pub(crate) struct Halves<T> {
     parts: Vec<Vec<T>>,
     alone: Vec<T>,
 }
 
 impl<T> Halves<T> {
-    pub(in crate::jobs) fn of(items: Vec<T>) -> Self {
+    pub(crate) fn of(items: Vec<T>) -> Self {
         Self {
             parts: vec![items],
             alone: Vec::new(),
@@ -58,12 +58,12 @@ impl<T> Halves<T> {
     }
 
     /// What is to be tried next.
-    pub(in crate::jobs) fn next_part(&mut self) -> Option<Vec<T>> {
+    pub(crate) fn next_part(&mut self) -> Option<Vec<T>> {
         self.parts.pop().filter(|part| !part.is_empty())
     }
 
     /// It has failed for this part.
-    pub(in crate::jobs) fn failed(&mut self, mut part: Vec<T>) {
+    pub(crate) fn failed(&mut self, mut part: Vec<T>) {
         if part.len() < 2 {
             return self.alone.append(&mut part);
         }
@@ -72,7 +72,7 @@ impl<T> Halves<T> {
     }
 
     /// Those for which it fails alone.
-    pub(in crate::jobs) fn into_failed(self) -> Vec<T> {
+    pub(crate) fn into_failed(self) -> Vec<T> {
         self.alone
     }
 }

@@ -17,7 +17,7 @@ use crate::jobs::scheduling::runner::{Job, Scope, Turn};
 use crate::jobs::{AfterRecovery, JobError};
 
 #[derive(Default)]
-pub(in crate::jobs) struct FenceSilent {
+pub(crate) struct FenceSilent {
     /// The latest term that this node has led.
     term: u64,
     /// When this node first saw each open session in that term.

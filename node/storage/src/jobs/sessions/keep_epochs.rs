@@ -3,7 +3,7 @@
 use crate::jobs::scheduling::runner::{Job, Scope, Turn};
 use crate::jobs::{AfterRecovery, JobError, Shared};
 
-pub(in crate::jobs) struct KeepEpochs;
+pub(crate) struct KeepEpochs;
 
 impl Job for KeepEpochs {
     const SCOPE: Scope = Scope::EveryNode("epochs");

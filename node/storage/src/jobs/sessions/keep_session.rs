@@ -18,7 +18,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why this process cannot go on with another session.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::jobs) enum SessionLost {
+pub(crate) enum SessionLost {
     /// The state refuses one to this process.
     #[error("the session was fenced and a new one could not be opened: {0}")]
     Refused(OpenSessionError),
@@ -42,7 +42,7 @@ impl From<SessionLost> for Failure {
 }
 
 /// Reports to its channel when no session can be opened, and then does nothing more.
-pub(in crate::jobs) struct KeepSession(pub(in crate::jobs) watch::Sender<Option<Failure>>);
+pub(crate) struct KeepSession(pub(crate) watch::Sender<Option<Failure>>);
 
 impl Job for KeepSession {
     const SCOPE: Scope = Scope::EveryNode("session");
@@ -112,7 +112,7 @@ fn shows_fence(session: SessionId, latest: Option<SessionId>, row: Option<&Sessi
 
 impl Shared {
     /// Tries until a session is open, until it is certain that none will be, or until the node stops.
-    pub(in crate::jobs) async fn open_another_session(
+    pub(crate) async fn open_another_session(
         &self,
         stopped: &mut watch::Receiver<bool>,
     ) -> Result<(), SessionLost> {

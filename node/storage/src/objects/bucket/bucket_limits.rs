@@ -133,7 +133,7 @@ impl Gateway {
 
     /// Checks that the bucket and its owner have room for `bytes` more, as a new part or as the new content of the key `replaces`.
     /// Writes in flight are not counted, so together they can exceed the quota.
-    pub(in crate::objects) fn check_bucket_quota(
+    pub(crate) fn check_bucket_quota(
         &self,
         tables: &View,
         caller: &Caller,
@@ -161,7 +161,7 @@ impl Gateway {
     }
 
     /// Checks that the bucket has room for `more` multipart uploads.
-    pub(in crate::objects) fn check_uploads(
+    pub(crate) fn check_uploads(
         &self,
         tables: &impl ReadTables,
         bucket: &UsableBucket,

@@ -30,7 +30,7 @@ use crate::objects::translate;
 const BUCKETS_PER_STEP: usize = 1_000;
 
 impl Gateway {
-    pub(in crate::objects) fn do_list_buckets(
+    pub(crate) fn do_list_buckets(
         &self,
         view: &RequestView,
         caller: &Caller,
@@ -105,7 +105,7 @@ impl Gateway {
         })
     }
 
-    pub(in crate::objects) async fn do_create_bucket(
+    pub(crate) async fn do_create_bucket(
         &self,
         view: RequestView,
         caller: Caller,
@@ -206,7 +206,7 @@ impl Gateway {
         }
     }
 
-    pub(in crate::objects) async fn do_delete_bucket(
+    pub(crate) async fn do_delete_bucket(
         &self,
         view: RequestView,
         caller: Caller,
@@ -240,7 +240,7 @@ impl Gateway {
             .await
     }
 
-    pub(in crate::objects) async fn do_head_bucket(
+    pub(crate) async fn do_head_bucket(
         &self,
         view: RequestView,
         caller: Caller,
@@ -285,7 +285,7 @@ fn may_configure_new(policy: &dyn AccessPolicy, caller: &Caller, name: &str) -> 
 }
 
 /// Applies only to new buckets, so that existing ones with such a name stay usable.
-pub(in crate::objects) fn check_dns_labels(name: &str) -> Result<(), Error> {
+pub(crate) fn check_dns_labels(name: &str) -> Result<(), Error> {
     if name.contains(".-") || name.contains("-.") {
         return Err(Error::refused(
             ErrorCode::InvalidBucketName,
@@ -307,10 +307,7 @@ fn principal(caller: &Caller) -> Result<PrincipalName, Error> {
 }
 
 /// The caller as the writer of a version; `None` for the bucket's owner and for an anonymous caller.
-pub(in crate::objects) fn writer(
-    caller: &Caller,
-    bucket: &BucketRecord,
-) -> Result<Option<PrincipalName>, Error> {
+pub(crate) fn writer(caller: &Caller, bucket: &BucketRecord) -> Result<Option<PrincipalName>, Error> {
     let user = (!caller.is_anonymous()).then(|| principal(caller)).transpose()?;
     Ok(user.filter(|user| *user != bucket.owner))
 }

@@ -34,13 +34,13 @@ type ByRevision = HashMap<(BucketId, u64), Arc<BucketDocuments>>;
 
 /// Parsed documents by bucket and revision, and the bytes of their text.
 #[derive(Debug, Default)]
-pub(in crate::objects) struct DocumentCache {
+pub(crate) struct DocumentCache {
     none: Arc<BucketDocuments>,
     parsed: RwLock<(ByRevision, usize)>,
 }
 
 impl DocumentCache {
-    pub(in crate::objects) fn get(
+    pub(crate) fn get(
         &self,
         tables: &impl ReadTables,
         id: BucketId,
@@ -71,14 +71,14 @@ impl DocumentCache {
     }
 }
 
-pub(in crate::objects) fn require_level(tables: &impl ReadTables) -> Result<(), Error> {
+pub(crate) fn require_level(tables: &impl ReadTables) -> Result<(), Error> {
     if queries::has_feature(tables, Feature::BucketConfiguration).map_err(state_fault)? {
         return Ok(());
     }
     Err(not_finalized())
 }
 
-pub(in crate::objects) async fn has_feature(view: &RequestView, feature: Feature) -> Result<bool, Error> {
+pub(crate) async fn has_feature(view: &RequestView, feature: Feature) -> Result<bool, Error> {
     let enabled = view.query(feature, |view, feature| {
         queries::has_feature(view.tables(), *feature).map_err(state_fault)
     });
@@ -86,10 +86,7 @@ pub(in crate::objects) async fn has_feature(view: &RequestView, feature: Feature
 }
 
 /// Explains the refusal of a change to what the settings declare. The state machine enforces it.
-pub(in crate::objects) async fn unless_declared(
-    view: &RequestView,
-    command: Command,
-) -> Result<Command, Error> {
+pub(crate) async fn unless_declared(view: &RequestView, command: Command) -> Result<Command, Error> {
     let checked = view.query(command, |view, command| {
         queries::conflicts_with_declaration(view.tables(), command).map_err(state_fault)
     });
@@ -104,7 +101,7 @@ pub(in crate::objects) async fn unless_declared(
 }
 
 /// Makes a change conditional on the revision that its author saw, if one is given.
-pub(in crate::objects) async fn unless_changed(
+pub(crate) async fn unless_changed(
     view: &RequestView,
     seen: Option<Digest>,
     command: Command,
@@ -159,7 +156,7 @@ async fn choose_empty_acl(
     Ok(())
 }
 
-pub(in crate::objects) fn not_finalized() -> Error {
+pub(crate) fn not_finalized() -> Error {
     Error::refused(
         ErrorCode::NotImplemented,
         "This feature is available once the operator runs `holdfast admin cluster upgrade finalize`.",
@@ -173,7 +170,7 @@ async fn accepts_level_9(view: &RequestView) -> Result<bool, Error> {
     Ok(accepted.await?.1)
 }
 
-pub(in crate::objects) fn blocked() -> Error {
+pub(crate) fn blocked() -> Error {
     Error::refused(
         ErrorCode::AccessDenied,
         "Public access is blocked for this bucket or for the whole cluster.",
@@ -181,7 +178,7 @@ pub(in crate::objects) fn blocked() -> Error {
 }
 
 /// A tenant could remove an admin's block by deleting the bucket and creating it again.
-pub(in crate::objects) fn check_deletable(
+pub(crate) fn check_deletable(
     users: &dyn crate::objects::AccessPolicy,
     caller: &Caller,
     documents: &BucketDocuments,
@@ -192,7 +189,7 @@ pub(in crate::objects) fn check_deletable(
     Ok(())
 }
 
-pub(in crate::objects) fn has_admin_block(documents: &BucketDocuments) -> bool {
+pub(crate) fn has_admin_block(documents: &BucketDocuments) -> bool {
     documents
         .text(DocumentKind::PublicAccessBlock)
         .is_some_and(PublicAccessBlock::is_by_admin)
@@ -206,7 +203,7 @@ fn blocked_by_admin() -> Error {
 }
 
 impl Guarded {
-    pub(in crate::objects) fn settings(&self) -> BucketSettings {
+    pub(crate) fn settings(&self) -> BucketSettings {
         let record = &self.bucket.record;
         BucketSettings {
             owner: translate::owner(&record.owner),
@@ -222,7 +219,7 @@ impl Guarded {
 }
 
 impl Gateway {
-    pub(in crate::objects) async fn do_bucket_documents(
+    pub(crate) async fn do_bucket_documents(
         &self,
         view: &RequestView,
         bucket: &BucketName,
@@ -239,7 +236,7 @@ impl Gateway {
         Ok(documents.await?.1)
     }
 
-    pub(in crate::objects) async fn do_configure_bucket(
+    pub(crate) async fn do_configure_bucket(
         &self,
         view: RequestView,
         caller: Caller,
@@ -328,12 +325,7 @@ impl Gateway {
     }
 
     /// Logs a change of a bucket's configuration if an admin has made it.
-    pub(in crate::objects) fn audit_admin_change(
-        &self,
-        caller: &Caller,
-        bucket: &BucketRecord,
-        permission: Permission,
-    ) {
+    pub(crate) fn audit_admin_change(&self, caller: &Caller, bucket: &BucketRecord, permission: Permission) {
         let users = self.policy();
         if caller.grant_ids().any(|id| has_admin_role(&*users, id)) {
             audit!(INFO, "admin.bucket_configure", admin = %caller.user(), bucket = %bucket.name, owner = %bucket.owner, action = permission.name(), "admin changed the configuration of a bucket");
@@ -376,7 +368,7 @@ impl Gateway {
     }
 
     /// The command that makes a change; `None` if the change leaves a bucket without documents as it is.
-    pub(in crate::objects) async fn configuring(
+    pub(crate) async fn configuring(
         &self,
         view: &RequestView,
         bucket: BucketTarget,
@@ -450,7 +442,7 @@ impl Gateway {
 
     /// The ACL as it is stored, if the bucket allows it. The private ACL is empty. Removing grants from `held` is never refused
     /// for the grants that stay.
-    pub(in crate::objects) fn checked_acl(
+    pub(crate) fn checked_acl(
         &self,
         mut grants: Vec<AclGrant>,
         held: &[AclGrant],
@@ -502,7 +494,7 @@ impl Gateway {
     }
 
     /// Executes a command that has no result.
-    pub(in crate::objects) async fn execute(&self, command: Command) -> Result<(), Error> {
+    pub(crate) async fn execute(&self, command: Command) -> Result<(), Error> {
         let name = command.name();
         match self
             .parts

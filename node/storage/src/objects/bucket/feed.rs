@@ -40,7 +40,7 @@ pub struct DeliveryStatus {
 }
 
 impl Gateway {
-    pub(in crate::objects) async fn do_read_changes(
+    pub(crate) async fn do_read_changes(
         &self,
         mut view: RequestView,
         caller: Caller,
@@ -135,7 +135,7 @@ impl Gateway {
     }
 
     /// Also returns after a failure, which the next read reports.
-    pub(in crate::objects) async fn do_await_changes(&self, bucket: BucketId, cursor: FeedCursor) {
+    pub(crate) async fn do_await_changes(&self, bucket: BucketId, cursor: FeedCursor) {
         let metadata = &self.parts.metadata;
         let mut applied = metadata.applied();
         loop {
@@ -180,11 +180,7 @@ impl Gateway {
 }
 
 /// Whether a write is a copy, and the bucket has a feed that can report it as one.
-pub(in crate::objects) fn reports_copy(
-    tables: &View,
-    caller: &Caller,
-    bucket: BucketId,
-) -> Result<bool, Error> {
+pub(crate) fn reports_copy(tables: &View, caller: &Caller, bucket: BucketId) -> Result<bool, Error> {
     Ok(caller.context().source.is_some()
         && queries::has_feature(tables, Feature::EventDelivery).map_err(state_fault)?
         && feed::record(tables, bucket).map_err(state_fault)?.is_some())

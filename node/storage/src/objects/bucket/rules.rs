@@ -33,7 +33,7 @@ const READS: &[Permission] = &[
 ];
 
 impl Gateway {
-    pub(in crate::objects) async fn do_bucket_rules(
+    pub(crate) async fn do_bucket_rules(
         &self,
         view: RequestView,
         caller: Caller,
@@ -49,7 +49,7 @@ impl Gateway {
         Ok(stored.await?.1.map(|record| record.text))
     }
 
-    pub(in crate::objects) async fn do_put_bucket_rules(
+    pub(crate) async fn do_put_bucket_rules(
         &self,
         view: RequestView,
         caller: Caller,

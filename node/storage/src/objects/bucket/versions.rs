@@ -20,7 +20,7 @@ use crate::objects::translate;
 use api_s3::documents::Permission;
 
 impl Gateway {
-    pub(in crate::objects) async fn do_set_versioning(
+    pub(crate) async fn do_set_versioning(
         &self,
         view: RequestView,
         caller: Caller,
@@ -46,7 +46,7 @@ impl Gateway {
         Ok(())
     }
 
-    pub(in crate::objects) fn do_list_versions(
+    pub(crate) fn do_list_versions(
         &self,
         view: &RequestView,
         caller: &Caller,

@@ -15,13 +15,13 @@ use crate::objects::gateway::Gateway;
 use crate::objects::reads::read::ObjectHandle;
 use crate::objects::translate;
 
-pub(in crate::objects) fn require_websites(tables: &impl ReadTables) -> Result<(), Error> {
+pub(crate) fn require_websites(tables: &impl ReadTables) -> Result<(), Error> {
     let is_enabled = queries::has_feature(tables, Feature::Websites).map_err(state_fault)?;
     is_enabled.then_some(()).ok_or_else(not_finalized)
 }
 
 impl Gateway {
-    pub(in crate::objects) fn website_at(
+    pub(crate) fn website_at(
         &self,
         tables: &impl ReadTables,
         host: &str,
@@ -55,7 +55,7 @@ impl Gateway {
         Ok(translate::port_bucket_name(&record.name).map(|name| (name, website)))
     }
 
-    pub(in crate::objects) async fn do_find_page(
+    pub(crate) async fn do_find_page(
         &self,
         view: &RequestView,
         caller: Caller,

@@ -19,7 +19,7 @@ use super::rewrite::StoredBody;
 
 /// The key of one object.
 #[derive(Debug, Clone)]
-pub(in crate::objects) struct ContentKey(CustomerKey);
+pub(crate) struct ContentKey(CustomerKey);
 
 fn derive<const N: usize>(key: &CustomerKey, salt: &[u8], label: &str) -> Result<Zeroizing<[u8; N]>, Error> {
     let mut derived = Zeroizing::new([0; N]);
@@ -42,12 +42,12 @@ fn check_of(key: &CustomerKey, salt: [u8; 16]) -> Result<CustomerKeyCheck, Error
     })
 }
 
-pub(in crate::objects) fn new_check(key: &CustomerKey) -> Result<CustomerKeyCheck, Error> {
+pub(crate) fn new_check(key: &CustomerKey) -> Result<CustomerKeyCheck, Error> {
     check_of(key, random()?)
 }
 
 /// The key of an object or upload; `None` if it has no SSE-C. The request must have a key exactly if it does.
-pub(in crate::objects) fn unlock(
+pub(crate) fn unlock(
     attributes: Option<&ObjectAttributes>,
     caller: &Caller,
 ) -> Result<Option<ContentKey>, Error> {
@@ -83,7 +83,7 @@ impl ContentKey {
 }
 
 /// A body as it is stored: encrypted if there is a customer key, and otherwise unchanged.
-pub(in crate::objects) struct Layered<B> {
+pub(crate) struct Layered<B> {
     body: B,
     cipher: Option<Keystream>,
     /// Reported instead of the MD5.
@@ -91,7 +91,7 @@ pub(in crate::objects) struct Layered<B> {
 }
 
 impl<B> Layered<B> {
-    pub(in crate::objects) fn new(body: B, key: Option<&ContentKey>) -> Result<Self, Error> {
+    pub(crate) fn new(body: B, key: Option<&ContentKey>) -> Result<Self, Error> {
         let counter = key.map(|_| random()).transpose()?;
         Ok(Self {
             body,
@@ -101,7 +101,7 @@ impl<B> Layered<B> {
     }
 
     /// Content that is stored again. If it is SSE-C ciphertext, it keeps its `counter`.
-    pub(in crate::objects) fn stored(body: B, counter: Option<[u8; 16]>) -> Self {
+    pub(crate) fn stored(body: B, counter: Option<[u8; 16]>) -> Self {
         Self {
             body,
             cipher: None,
@@ -148,7 +148,7 @@ impl<B: VerifiedBody> VerifiedBody for Layered<B> {
 }
 
 /// Decrypts an object from an offset on.
-pub(in crate::objects) struct Decryptor {
+pub(crate) struct Decryptor {
     key: ContentKey,
     /// The size and initial counter of each body that is not read to its end.
     bodies: VecDeque<(u64, [u8; 16])>,
@@ -157,7 +157,7 @@ pub(in crate::objects) struct Decryptor {
 }
 
 impl Decryptor {
-    pub(in crate::objects) fn new(key: ContentKey, bodies: &[StoredBody], offset: u64) -> Self {
+    pub(crate) fn new(key: ContentKey, bodies: &[StoredBody], offset: u64) -> Self {
         Self {
             key,
             bodies: bodies
@@ -168,7 +168,7 @@ impl Decryptor {
         }
     }
 
-    pub(in crate::objects) fn decrypt(&mut self, piece: Bytes) -> Result<Bytes, Error> {
+    pub(crate) fn decrypt(&mut self, piece: Bytes) -> Result<Bytes, Error> {
         let mut piece = Vec::from(piece);
         let mut rest = &mut piece[..];
         while !rest.is_empty() {

@@ -22,7 +22,7 @@ use crate::objects::translate;
 use crate::objects::writes::put::BodyOf;
 
 /// The named key of a version. `first` is its first blob, if that was looked up already.
-pub(in crate::objects) fn key_of(
+pub(crate) fn key_of(
     tables: &impl ReadTables,
     object: &ObjectRecord,
     first: Option<&BlobRecord>,
@@ -50,10 +50,7 @@ pub fn default_key_name(tables: &impl ReadTables, bucket: BucketId) -> Result<Op
 }
 
 /// Refuses a rule that replaces or removes the default key, which would expose the owner's next uploads.
-pub(in crate::objects) fn keep_default_key(
-    old: &BucketDocuments,
-    rule: &BucketDocument,
-) -> Result<(), Error> {
+pub(crate) fn keep_default_key(old: &BucketDocuments, rule: &BucketDocument) -> Result<(), Error> {
     let new = BucketDocuments::parse("", vec![rule.clone()])?.default_kms();
     if let Some(old) = old.default_kms()
         && new.is_none_or(|new| new.key_name() != old.key_name())
@@ -65,10 +62,7 @@ pub(in crate::objects) fn keep_default_key(
 }
 
 /// A lock would promise to keep bytes that cannot be read any more.
-pub(in crate::objects) fn check_lockable(
-    tables: &impl ReadTables,
-    object: &ObjectRecord,
-) -> Result<(), Error> {
+pub(crate) fn check_lockable(tables: &impl ReadTables, object: &ObjectRecord) -> Result<(), Error> {
     if key_state(tables, object).map_err(state_fault)? == Some(NamedKeyState::Destroyed) {
         let message = "The version cannot be locked, because its KMS key is destroyed.";
         return Err(Error::refused(ErrorCode::InvalidRequest, message));
@@ -77,7 +71,7 @@ pub(in crate::objects) fn check_lockable(
 }
 
 /// The parameters that a version or an upload was stored with.
-pub(in crate::objects) fn stored(metadata: &[MetadataPair]) -> Option<KmsEncryption> {
+pub(crate) fn stored(metadata: &[MetadataPair]) -> Option<KmsEncryption> {
     reserved::get(metadata, KMS_KEY)?;
     translate::port_metadata(None, metadata).kms()
 }
@@ -144,7 +138,7 @@ impl Gateway {
 
     /// Why content under this key cannot be read, if it cannot. Fails for an anonymous caller, which must not get
     /// the headers either.
-    pub(in crate::objects) fn read_refusal(
+    pub(crate) fn read_refusal(
         &self,
         tables: &impl ReadTables,
         caller: Option<&Caller>,
@@ -164,7 +158,7 @@ impl Gateway {
     }
 
     /// Fails if the version has a named key that cannot be used.
-    pub(in crate::objects) fn check_read_key(
+    pub(crate) fn check_read_key(
         &self,
         tables: &impl ReadTables,
         caller: Option<&Caller>,
@@ -195,7 +189,7 @@ impl Gateway {
     }
 
     /// The key of a new object: the request's, or the bucket's default if the request asks for no encryption.
-    pub(in crate::objects) fn choose_key(
+    pub(crate) fn choose_key(
         &self,
         tables: &impl ReadTables,
         caller: &Caller,
@@ -212,7 +206,7 @@ impl Gateway {
     }
 
     /// Checks and reports the key that an upload was created with.
-    pub(in crate::objects) fn check_upload_key(
+    pub(crate) fn check_upload_key(
         &self,
         tables: &impl ReadTables,
         caller: &Caller,
@@ -226,7 +220,7 @@ impl Gateway {
     }
 
     /// Migrations use a bucket's default key without a grant, so setting it needs one.
-    pub(in crate::objects) async fn check_default_key(
+    pub(crate) async fn check_default_key(
         &self,
         view: &RequestView,
         caller: &Caller,
@@ -242,10 +236,7 @@ impl Gateway {
     }
 
     /// The entries that put an object of a migration under the bucket's default key.
-    pub(in crate::objects) fn default_key_metadata(
-        &self,
-        bucket: BucketId,
-    ) -> Result<Vec<MetadataPair>, Error> {
+    pub(crate) fn default_key_metadata(&self, bucket: BucketId) -> Result<Vec<MetadataPair>, Error> {
         let view = self.parts.metadata.local();
         let record = queries::bucket(&view, bucket)
             .map_err(state_fault)?
@@ -258,10 +249,7 @@ impl Gateway {
     }
 
     /// The named key that a body's metadata asks for, or else the bucket's own key.
-    pub(in crate::objects) async fn body_encryption(
-        &self,
-        of: &BodyOf<'_>,
-    ) -> Result<node_crypto::Encryption, Error> {
+    pub(crate) async fn body_encryption(&self, of: &BodyOf<'_>) -> Result<node_crypto::Encryption, Error> {
         let keys = &self.parts.keys;
         let Some((_, name)) = of.user_metadata.iter().find(|(entry, _)| entry == KMS_KEY) else {
             let encryption = keys.encryption(of.bucket, of.record).await;

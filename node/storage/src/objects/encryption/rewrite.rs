@@ -23,12 +23,12 @@ use crate::pace::Throttle;
 use crate::replicas::{PieceRead, PlaceError, ReadError, Route, WrittenBody};
 
 /// Whose share of the body memory rewrites use. Users cannot have an empty name.
-pub(in crate::objects) const USER: &str = "";
+pub(crate) const USER: &str = "";
 
 /// What one PUT or UploadPart has stored.
 #[derive(Debug)]
 pub(crate) struct StoredBody {
-    pub(in crate::objects) part: Option<(UploadId, PartNumber)>,
+    pub(crate) part: Option<(UploadId, PartNumber)>,
     pub(crate) record: PartRecord,
 }
 
@@ -211,7 +211,7 @@ impl Gateway {
 
     /// Writes the bytes of a version or part to new blobs, with all their replicas. `extra_memory` is the
     /// [`decoding_memory`] of the body's source.
-    pub(in crate::objects) async fn write_again(
+    pub(crate) async fn write_again(
         &self,
         (bucket, key, object): (BucketId, &ObjectKey, &ObjectRecord),
         record: &BucketRecord,
@@ -287,7 +287,7 @@ impl Gateway {
     }
 
     /// Commits the new blobs; `false` if the version has changed. See [`ReplaceBlobs`].
-    pub(in crate::objects) async fn replace_blobs(
+    pub(crate) async fn replace_blobs(
         &self,
         (bucket, key, object): (BucketId, &ObjectKey, &ObjectRecord),
         part: Option<PartNumber>,

@@ -16,9 +16,9 @@ const PARTS_PER_STEP: usize = 1_000;
 
 /// What is shown of an object's encryption, and the blob that was looked at.
 #[derive(Debug)]
-pub(in crate::objects) struct Shown {
-    pub(in crate::objects) encryption: Encryption,
-    pub(in crate::objects) looked_at: Option<(BlobId, BlobRecord)>,
+pub(crate) struct Shown {
+    pub(crate) encryption: Encryption,
+    pub(crate) looked_at: Option<(BlobId, BlobRecord)>,
 }
 
 impl Shown {
@@ -29,7 +29,7 @@ impl Shown {
 }
 
 /// Like [`shown`], for a version. One with a named key is encrypted even if its bucket has no key of its own.
-pub(in crate::objects) fn of_version(
+pub(crate) fn of_version(
     tables: &impl ReadTables,
     bucket: &BucketRecord,
     object: &ObjectRecord,
@@ -44,7 +44,7 @@ pub(in crate::objects) fn of_version(
 ///
 /// # Errors
 /// The state could not be read.
-pub(in crate::objects) fn shown(
+pub(crate) fn shown(
     tables: &impl ReadTables,
     bucket: &BucketRecord,
     content: &Content,
@@ -86,7 +86,7 @@ fn of_first_blob(tables: &impl ReadTables, content: &Content, size: u64) -> Resu
 ///
 /// # Errors
 /// A part that has to be uploaded again, or the state could not be read.
-pub(in crate::objects) fn check_one_form(
+pub(crate) fn check_one_form(
     tables: &impl ReadTables,
     bucket: (BucketId, &BucketRecord),
     upload: (UploadId, MillisUtc),

@@ -128,7 +128,7 @@ pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
 }
 
 /// Whether an admitted request is an upload from the other site of a site pair, which has applied the tenants' limits.
-pub(in crate::objects) fn is_site_upload(caller: &Caller) -> bool {
+pub(crate) fn is_site_upload(caller: &Caller) -> bool {
     caller.context().replica.is_some() && &**caller.user() == raft_types::pair::SITE_USER
 }
 
@@ -149,7 +149,7 @@ pub fn may_use(policy: &dyn AccessPolicy, caller: &Caller, name: &str, owner: Op
 }
 
 /// Whether the caller may create a bucket of this name, if it is free.
-pub(in crate::objects) fn may_create(policy: &dyn AccessPolicy, caller: &Caller, name: &str) -> bool {
+pub(crate) fn may_create(policy: &dyn AccessPolicy, caller: &Caller, name: &str) -> bool {
     let with_effect = |effect| holders(policy, caller, effect, ServiceAction::CreateBucket, name);
     let allowed = with_effect(Effect::Allow);
     let allows = |id: &str| {
@@ -202,7 +202,7 @@ pub fn owned_bucket(
 }
 
 /// The error for a bucket that does not exist, or an alias where none is supported.
-pub(in crate::objects) fn missing(policy: &dyn AccessPolicy, caller: &Caller, bucket: &BucketName) -> Error {
+pub(crate) fn missing(policy: &dyn AccessPolicy, caller: &Caller, bucket: &BucketName) -> Error {
     if bucket.alias().is_some() {
         return read_only();
     }

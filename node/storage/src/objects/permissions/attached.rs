@@ -19,7 +19,7 @@ pub struct AttachedPolicy {
 }
 
 /// Each policy of the caller, with the grant id that has it.
-pub(in crate::objects) fn all<'a>(
+pub(crate) fn all<'a>(
     users: &'a dyn AccessPolicy,
     caller: &'a Caller,
 ) -> impl Iterator<Item = (&'a str, &'a AttachedPolicy)> {
@@ -28,7 +28,7 @@ pub(in crate::objects) fn all<'a>(
 }
 
 /// The grant ids with a policy that has this effect on an action.
-pub(in crate::objects) fn holders<'a>(
+pub(crate) fn holders<'a>(
     users: &'a dyn AccessPolicy,
     caller: &'a Caller,
     effect: Effect,

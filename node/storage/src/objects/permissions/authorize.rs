@@ -8,7 +8,7 @@ use raft_machine::{ReadTables, queries};
 use raft_types::records::{ObjectRecord, VersionName};
 
 use super::access::{UsableBucket, missing};
-pub(in crate::objects) use super::decision::Basis;
+pub(crate) use super::decision::Basis;
 use super::decision::{Decision, block_in_force};
 use crate::metadata::RequestView;
 use crate::objects::errors::state_fault;
@@ -16,22 +16,22 @@ use crate::objects::gateway::Gateway;
 use crate::objects::translate;
 
 /// A bucket with its documents, on which one caller's access can be decided without reading the state again.
-pub(in crate::objects) struct Guarded {
-    pub(in crate::objects) bucket: UsableBucket,
-    pub(in crate::objects) documents: Arc<BucketDocuments>,
+pub(crate) struct Guarded {
+    pub(crate) bucket: UsableBucket,
+    pub(crate) documents: Arc<BucketDocuments>,
     /// Found by the first decision.
-    pub(in crate::objects) statements: OnceLock<ClientStatements>,
+    pub(crate) statements: OnceLock<ClientStatements>,
     /// Whether it was opened through an alias.
-    pub(in crate::objects) is_past: bool,
+    pub(crate) is_past: bool,
     /// The public name of the version that was found, on which a read through an alias is decided.
-    pub(in crate::objects) version: OnceLock<VersionName>,
+    pub(crate) version: OnceLock<VersionName>,
     /// Whether it was opened for a replication request of its replication user.
-    pub(in crate::objects) is_replication: bool,
+    pub(crate) is_replication: bool,
 }
 
 impl Gateway {
     /// Looks a bucket up. Nothing of it may be revealed before [`decide`](Self::decide) allows the request.
-    pub(in crate::objects) fn guarded(
+    pub(crate) fn guarded(
         &self,
         tables: &impl ReadTables,
         caller: &Caller,
@@ -56,7 +56,7 @@ impl Gateway {
     }
 
     /// Decides a request. `key` is an object's key, a listing's prefix, or empty.
-    pub(in crate::objects) fn decide(
+    pub(crate) fn decide(
         &self,
         caller: &Caller,
         guarded: &Guarded,
@@ -76,7 +76,7 @@ impl Gateway {
     }
 
     /// Whether a Deny of the policy applies, for a permission that is otherwise included in another one.
-    pub(in crate::objects) fn is_denied(
+    pub(crate) fn is_denied(
         &self,
         caller: &Caller,
         guarded: &Guarded,
@@ -95,12 +95,12 @@ impl Gateway {
     }
 
     /// The public access block that is in force for a bucket.
-    pub(in crate::objects) fn block(&self, documents: &BucketDocuments) -> PublicAccessBlock {
+    pub(crate) fn block(&self, documents: &BucketDocuments) -> PublicAccessBlock {
         block_in_force(&*self.policy(), documents)
     }
 
     /// The bucket, if the caller has a permission that does not depend on an existing object.
-    pub(in crate::objects) fn authorize(
+    pub(crate) fn authorize(
         &self,
         tables: &impl ReadTables,
         caller: &Caller,
@@ -114,7 +114,7 @@ impl Gateway {
     }
 
     /// [`guarded`](Self::guarded), without blocking on the disk.
-    pub(in crate::objects) async fn open_guarded(
+    pub(crate) async fn open_guarded(
         &self,
         view: &RequestView,
         caller: &Caller,
@@ -130,7 +130,7 @@ impl Gateway {
     }
 
     /// [`authorize`](Self::authorize), without blocking on the disk.
-    pub(in crate::objects) async fn authorized(
+    pub(crate) async fn authorized(
         &self,
         view: &RequestView,
         caller: &Caller,

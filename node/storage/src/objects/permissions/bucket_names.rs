@@ -25,7 +25,7 @@ fn grantee_names(caller: &Caller) -> Vec<String> {
 impl Gateway {
     /// Grants on a deleted bucket stay with its last owner, or with a group of grantees that included that owner.
     /// Grants on a name without a record were made in advance, for the bucket that is created now.
-    pub(in crate::objects) async fn check_bucket_name(
+    pub(crate) async fn check_bucket_name(
         &self,
         view: &RequestView,
         caller: &Caller,
@@ -69,7 +69,7 @@ impl Gateway {
     }
 
     /// Records the owner of a bucket that is about to be deleted, if grants on its name or its replicas will remain.
-    pub(in crate::objects) async fn remember_bucket_name(
+    pub(crate) async fn remember_bucket_name(
         &self,
         view: &RequestView,
         caller: &Caller,

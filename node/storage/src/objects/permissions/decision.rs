@@ -12,7 +12,7 @@ use crate::objects::translate;
 
 /// What has allowed a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::objects) enum Basis {
+pub(crate) enum Basis {
     /// The caller owns the bucket, was given access by an operator, or administers it.
     Membership,
     Policy,
@@ -21,7 +21,7 @@ pub(in crate::objects) enum Basis {
 
 /// The step that decides a request. Of a session's roles, the one with the greatest step counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::objects) enum Step {
+pub(crate) enum Step {
     /// Outside the actions or scopes of the key or role, or outside what anonymous clients can do.
     KeyLimits,
     ExpectedOwner,
@@ -43,12 +43,12 @@ pub(in crate::objects) enum Step {
 
 /// A decision with its reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::objects) struct Verdict {
-    pub(in crate::objects) step: Step,
+pub(crate) struct Verdict {
+    pub(crate) step: Step,
     /// The index of the deciding statement, in the policy that the step evaluates.
-    pub(in crate::objects) statement: Option<usize>,
+    pub(crate) statement: Option<usize>,
     /// The position of that policy in [`attached::all`].
-    pub(in crate::objects) attached: Option<usize>,
+    pub(crate) attached: Option<usize>,
 }
 
 impl Verdict {
@@ -69,7 +69,7 @@ impl Verdict {
     }
 
     /// `None` if the request is denied.
-    pub(in crate::objects) fn basis(self) -> Option<Basis> {
+    pub(crate) fn basis(self) -> Option<Basis> {
         match self.step {
             Step::Exempt | Step::Membership => Some(Basis::Membership),
             Step::PolicyAllow | Step::AttachedAllow => Some(Basis::Policy),
@@ -88,20 +88,17 @@ impl Verdict {
 }
 
 /// Whether a caller has one permission.
-pub(in crate::objects) struct Decision<'a> {
-    pub(in crate::objects) users: &'a dyn AccessPolicy,
-    pub(in crate::objects) caller: &'a Caller,
-    pub(in crate::objects) guarded: &'a Guarded,
-    pub(in crate::objects) permission: Permission,
+pub(crate) struct Decision<'a> {
+    pub(crate) users: &'a dyn AccessPolicy,
+    pub(crate) caller: &'a Caller,
+    pub(crate) guarded: &'a Guarded,
+    pub(crate) permission: Permission,
     /// An object's key, a listing's prefix, or empty.
-    pub(in crate::objects) key: &'a str,
-    pub(in crate::objects) object: Option<&'a ObjectRecord>,
+    pub(crate) key: &'a str,
+    pub(crate) object: Option<&'a ObjectRecord>,
 }
 
-pub(in crate::objects) fn block_in_force(
-    users: &dyn AccessPolicy,
-    documents: &BucketDocuments,
-) -> PublicAccessBlock {
+pub(crate) fn block_in_force(users: &dyn AccessPolicy, documents: &BucketDocuments) -> PublicAccessBlock {
     if users.blocks_public_access() {
         PublicAccessBlock::ALL
     } else {
@@ -109,7 +106,7 @@ pub(in crate::objects) fn block_in_force(
     }
 }
 
-pub(in crate::objects) fn is_admin(users: &dyn AccessPolicy, caller: &Caller) -> bool {
+pub(crate) fn is_admin(users: &dyn AccessPolicy, caller: &Caller) -> bool {
     caller.grant_ids().any(|id| is_admin_grant(users, caller, id))
 }
 
@@ -119,12 +116,12 @@ fn is_admin_grant(users: &dyn AccessPolicy, caller: &Caller, grant: &str) -> boo
 }
 
 /// For the audit log. Rights follow [`is_admin`].
-pub(in crate::objects) fn has_admin_role(users: &dyn AccessPolicy, grant: &str) -> bool {
+pub(crate) fn has_admin_role(users: &dyn AccessPolicy, grant: &str) -> bool {
     users.is_operator(grant) || users.role(grant) == Some(AdminRole::Admin)
 }
 
 /// Whether neither the caller's session policy nor an attached Deny forbids a permission on a new bucket or object.
-pub(in crate::objects) fn own_policies_permit(
+pub(crate) fn own_policies_permit(
     users: &dyn AccessPolicy,
     caller: &Caller,
     permission: Permission,
@@ -136,7 +133,7 @@ pub(in crate::objects) fn own_policies_permit(
 }
 
 /// The strongest effect of the caller's attached policies on a new bucket or object.
-pub(in crate::objects) fn attached_effect(
+pub(crate) fn attached_effect(
     users: &dyn AccessPolicy,
     caller: &Caller,
     permission: Permission,
@@ -189,13 +186,13 @@ fn facts<'a>(
 }
 
 impl Decision<'_> {
-    pub(in crate::objects) fn decide(&self) -> Result<Basis, Error> {
+    pub(crate) fn decide(&self) -> Result<Basis, Error> {
         self.verdict().basis().ok_or(Error::AccessDenied)
     }
 
     /// Each role is decided alone, so that the actions of one never apply to the buckets of another. An attached
     /// Deny binds them all.
-    pub(in crate::objects) fn verdict(&self) -> Verdict {
+    pub(crate) fn verdict(&self) -> Verdict {
         if let Some(denial) = self.session_denial().or_else(|| self.attached_denial()) {
             return denial;
         }
@@ -279,7 +276,7 @@ impl Decision<'_> {
 
     /// Whether the caller may learn that the key is missing. Members and those who could list it may. So may an imported
     /// user who could read it, as in MinIO.
-    pub(in crate::objects) fn reveals_absence(&self) -> bool {
+    pub(crate) fn reveals_absence(&self) -> bool {
         let verdict = self.verdict();
         let listing = Decision {
             permission: Permission::ListBucket,
@@ -303,18 +300,18 @@ impl Decision<'_> {
     }
 
     /// Whether a statement that was imported from MinIO allows the request.
-    pub(in crate::objects) fn is_allowed_by_import(&self) -> bool {
+    pub(crate) fn is_allowed_by_import(&self) -> bool {
         let verdict = self.verdict();
         verdict.basis() == Some(Basis::Policy) && self.is_imported(verdict)
     }
 
     /// Whether the request is refused only because nothing allows it, and not by a Deny or a limit.
-    pub(in crate::objects) fn lacks_only_an_allow(&self) -> bool {
+    pub(crate) fn lacks_only_an_allow(&self) -> bool {
         self.verdict().step == Step::NoGrant
     }
 
     /// Whether the caller has the permission for every key that starts with `key`, whatever its tags and version.
-    pub(in crate::objects) fn allows_whole_prefix(&self) -> bool {
+    pub(crate) fn allows_whole_prefix(&self) -> bool {
         let resource = resource(self.permission, self.bucket(), self.key);
         let facts = facts(self.caller, self.permission, self.key, None);
         let session = self.caller.session_policy();
@@ -342,7 +339,7 @@ impl Decision<'_> {
     }
 
     /// Whether a Deny of any policy applies.
-    pub(in crate::objects) fn is_denied_by_policy(&self) -> bool {
+    pub(crate) fn is_denied_by_policy(&self) -> bool {
         self.policy_denial().is_some()
     }
 
@@ -357,7 +354,7 @@ impl Decision<'_> {
         })
     }
 
-    pub(in crate::objects) fn is_exempt(&self) -> bool {
+    pub(crate) fn is_exempt(&self) -> bool {
         let mut grants = self.caller.grant_ids();
         grants.any(|grant| self.is_exempt_from_policy(grant))
     }
@@ -397,12 +394,12 @@ impl Decision<'_> {
         None
     }
 
-    pub(in crate::objects) fn deciding_policy(&self, verdict: Verdict) -> Option<&attached::AttachedPolicy> {
+    pub(crate) fn deciding_policy(&self, verdict: Verdict) -> Option<&attached::AttachedPolicy> {
         Some(attached::all(self.users, self.caller).nth(verdict.attached?)?.1)
     }
 
     /// Whether an allowed request rests on more than membership in another user's bucket.
-    pub(in crate::objects) fn is_entrusted(&self) -> bool {
+    pub(crate) fn is_entrusted(&self) -> bool {
         let mut grants = self.caller.grant_ids();
         self.user() == Some(self.owner())
             || self.owner() == node_common::OPERATOR
@@ -415,7 +412,7 @@ impl Decision<'_> {
         session_denial(self.caller, self.permission, self.bucket(), self.key, self.object)
     }
 
-    pub(in crate::objects) fn is_within_key_limits(&self, grant: &str) -> bool {
+    pub(crate) fn is_within_key_limits(&self, grant: &str) -> bool {
         if self.caller.is_anonymous() {
             return self.permission.audience() == Audience::Anyone && !self.users.blocks_public_access();
         }
@@ -460,7 +457,7 @@ impl Decision<'_> {
         policy.deciding_statement(statements, self.permission, &resource, &facts)
     }
 
-    pub(in crate::objects) fn is_allowed_as_member(&self, grant: &str) -> bool {
+    pub(crate) fn is_allowed_as_member(&self, grant: &str) -> bool {
         if self.permission == Permission::ReadHistory {
             return is_admin_grant(self.users, self.caller, grant) || self.is_unrestricted_owner(grant);
         }
@@ -479,13 +476,13 @@ impl Decision<'_> {
                 .all(may)
     }
 
-    pub(in crate::objects) fn is_policy_restricted(&self) -> bool {
+    pub(crate) fn is_policy_restricted(&self) -> bool {
         let documents = &self.guarded.documents;
         block_in_force(self.users, documents).restrict_public_buckets
             && documents.policy.as_ref().is_some_and(Policy::is_public)
     }
 
-    pub(in crate::objects) fn is_allowed_by_acl(&self, block: PublicAccessBlock) -> bool {
+    pub(crate) fn is_allowed_by_acl(&self, block: PublicAccessBlock) -> bool {
         let documents = &self.guarded.documents;
         let (on_bucket, on_object) = self.permission.acl();
         let attributes = self.object.and_then(ObjectRecord::attributes);
@@ -524,7 +521,7 @@ impl Decision<'_> {
     }
 
     /// Whether a role's session changes who has access.
-    pub(in crate::objects) fn would_outlast_role(&self) -> bool {
+    pub(crate) fn would_outlast_role(&self) -> bool {
         let changes_access = matches!(
             self.permission,
             Permission::PutBucketPolicy

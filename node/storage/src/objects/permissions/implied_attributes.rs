@@ -11,7 +11,7 @@ use crate::objects::gateway::Gateway;
 
 impl Gateway {
     /// Whether an upload is stored privately whatever its ACL, as in MinIO.
-    pub(in crate::objects) fn ignores_acl(&self, caller: &Caller, guarded: &Guarded, key: &str) -> bool {
+    pub(crate) fn ignores_acl(&self, caller: &Caller, guarded: &Guarded, key: &str) -> bool {
         let users = self.policy();
         let upload = Decision {
             users: &*users,
@@ -29,7 +29,7 @@ impl Gateway {
     }
 
     /// Whether a caller who may write an object puts back its ACL unchanged, as s3cmd does after a copy.
-    pub(in crate::objects) fn repeats_acl(&self, change: &Decision<'_>, grants: &[AclGrant]) -> bool {
+    pub(crate) fn repeats_acl(&self, change: &Decision<'_>, grants: &[AclGrant]) -> bool {
         let guarded = change.guarded;
         let attributes = change.object.and_then(ObjectRecord::attributes);
         let held = attributes.map_or(&[][..], |attributes| &attributes.grants);
@@ -45,7 +45,7 @@ impl Gateway {
 
     /// Authorizes the tags that a copy takes from a source where the caller may not read them. They need an Allow only
     /// if a policy decides by tags, because they could then give others access to the copy.
-    pub(in crate::objects) fn authorize_hidden_tags(
+    pub(crate) fn authorize_hidden_tags(
         &self,
         caller: &Caller,
         guarded: &Guarded,
@@ -74,7 +74,7 @@ impl Gateway {
     }
 
     /// Refuses a copy at whose destination the caller could read the tags that are hidden at its source.
-    pub(in crate::objects) fn check_tags_stay_hidden(
+    pub(crate) fn check_tags_stay_hidden(
         &self,
         caller: &Caller,
         destination: &Guarded,

@@ -29,7 +29,7 @@ impl Owners {
     }
 
     /// Whether the cluster has at least `count` buckets.
-    pub(in crate::objects) fn has_buckets(&self, view: &View, count: u64) -> Result<bool, Fault> {
+    pub(crate) fn has_buckets(&self, view: &View, count: u64) -> Result<bool, Fault> {
         // Ids are sequential, so most clusters never need the index.
         Ok(queries::counters(view)?.bucket.0 >= count && self.updated(view)?.owner_of.len() as u64 >= count)
     }
@@ -66,7 +66,7 @@ impl Index {
     }
 }
 
-pub(in crate::objects) fn used_bytes(tables: &impl ReadTables, bucket: BucketId) -> Result<u64, Fault> {
+pub(crate) fn used_bytes(tables: &impl ReadTables, bucket: BucketId) -> Result<u64, Fault> {
     let counters = queries::bucket_counters(tables, bucket)?;
     Ok(counters.bytes + counters.part_bytes)
 }

@@ -108,7 +108,7 @@ impl dyn AccessPolicy {
     }
 }
 
-pub(in crate::objects) fn facts(caller: &Caller) -> Facts<'_> {
+pub(crate) fn facts(caller: &Caller) -> Facts<'_> {
     Facts {
         user: Some(&**caller.user()),
         request: caller.context(),
@@ -118,11 +118,7 @@ pub(in crate::objects) fn facts(caller: &Caller) -> Facts<'_> {
 }
 
 /// The effect of the caller's session policy; Allow if there is none.
-pub(in crate::objects) fn service_effect(
-    caller: &Caller,
-    action: ServiceAction,
-    bucket: &str,
-) -> Option<Effect> {
+pub(crate) fn service_effect(caller: &Caller, action: ServiceAction, bucket: &str) -> Option<Effect> {
     match caller.session_policy() {
         Some(policy) => policy.service_effect(action, bucket, &facts(caller)),
         None => Some(Effect::Allow),
@@ -130,7 +126,7 @@ pub(in crate::objects) fn service_effect(
 }
 
 /// Whether the caller's session policy, if any, lets it learn that a bucket exists.
-pub(in crate::objects) fn reveals_bucket(caller: &Caller, bucket: &str) -> bool {
+pub(crate) fn reveals_bucket(caller: &Caller, bucket: &str) -> bool {
     caller
         .session_policy()
         .is_none_or(|policy| policy.names_bucket(bucket, &facts(caller)))

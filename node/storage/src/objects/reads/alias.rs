@@ -31,12 +31,12 @@ fn alias(id: BucketId, bucket: &BucketName, point: &str) -> String {
     }
 }
 
-pub(in crate::objects) fn format_time(time: MillisUtc) -> String {
+pub(crate) fn format_time(time: MillisUtc) -> String {
     let time = Timestamp::from_second(time.seconds().cast_signed()).unwrap_or(Timestamp::MAX);
     time.strftime(TIME_FORMAT).to_string()
 }
 
-pub(in crate::objects) fn parse_time(point: &str) -> Option<MillisUtc> {
+pub(crate) fn parse_time(point: &str) -> Option<MillisUtc> {
     let civil = DateTime::strptime(TIME_FORMAT, point).ok()?;
     let millis = Offset::UTC.to_timestamp(civil).ok()?.as_millisecond();
     let time = MillisUtc(u64::try_from(millis).ok()?);
@@ -44,11 +44,11 @@ pub(in crate::objects) fn parse_time(point: &str) -> Option<MillisUtc> {
     (format_time(time) == point).then_some(time)
 }
 
-pub(in crate::objects) const READ_ONLY: &str = "A name that ends in -s3alias is a read-only, unversioned view of a bucket's past. \
+pub(crate) const READ_ONLY: &str = "A name that ends in -s3alias is a read-only, unversioned view of a bucket's past. \
     You can list, read and copy its objects, without a version id. For anything else, use the bucket's own name.";
 
 /// The refusal of an operation that aliases do not support. It depends only on the name, so it reveals nothing.
-pub(in crate::objects) fn read_only() -> Error {
+pub(crate) fn read_only() -> Error {
     Error::refused(ErrorCode::MethodNotAllowed, READ_ONLY)
 }
 

@@ -63,7 +63,7 @@ pub struct ContentSource {
     /// A blob of it that was looked up already, on the view on which the object was found.
     pub known: Option<(BlobId, BlobRecord)>,
     /// The first pieces of the range to be read and where they end, if they were looked up already.
-    pub(in crate::objects) first: Option<(Vec<PieceRead>, u64)>,
+    pub(crate) first: Option<(Vec<PieceRead>, u64)>,
     pub size: u64,
     /// Whether the read cache may be used. Jobs bypass it.
     pub(crate) may_cache: bool,
@@ -103,7 +103,7 @@ struct Reading {
 
 impl ObjectBody {
     /// `length` bytes that do not come from blobs.
-    pub(in crate::objects) fn streamed(
+    pub(crate) fn streamed(
         pieces: BoxStream<'static, Result<Bytes, Error>>,
         length: u64,
         memory: Taken,
@@ -117,7 +117,7 @@ impl ObjectBody {
     }
 
     /// Passes each piece through a function that keeps its length.
-    pub(in crate::objects) fn transformed(
+    pub(crate) fn transformed(
         mut self,
         mut transform: impl FnMut(Bytes) -> Result<Bytes, Error> + Send + 'static,
     ) -> Self {
@@ -377,7 +377,7 @@ impl ContentSource {
     }
 
     /// The first pieces of `left`, and where they end.
-    pub(in crate::objects) async fn look_up(
+    pub(crate) async fn look_up(
         &mut self,
         view: &RequestView,
         left: Range<u64>,
@@ -452,12 +452,12 @@ impl Wanted {
 
 /// An upper bound on the memory for reading `length` bytes. A copy reserves it together with the memory of its write,
 /// because copies that hold one half and wait for the other would block each other.
-pub(in crate::objects) fn source_memory(length: u64) -> u64 {
+pub(crate) fn source_memory(length: u64) -> u64 {
     length.saturating_mul(2).min(budget::streamed_get() + UNSENT) + (2 << MOST_CHUNK_LOG2)
 }
 
 /// The memory that reading `pieces` one after the other needs in addition to [`source_memory`].
-pub(in crate::objects) fn decoding_memory<'a>(pieces: impl IntoIterator<Item = &'a PieceRead>) -> u64 {
+pub(crate) fn decoding_memory<'a>(pieces: impl IntoIterator<Item = &'a PieceRead>) -> u64 {
     pieces
         .into_iter()
         .map(PieceRead::decoding_memory)

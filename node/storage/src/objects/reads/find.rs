@@ -23,33 +23,33 @@ use crate::objects::transfers::external::External;
 use crate::objects::translate;
 
 /// A request for a version. It owns its parts, because a query may move it to another thread.
-pub(in crate::objects) struct Find {
-    pub(in crate::objects) gateway: Gateway,
-    pub(in crate::objects) caller: Caller,
-    pub(in crate::objects) request: FindObject,
-    pub(in crate::objects) version: Option<port::VersionId>,
-    pub(in crate::objects) permission: Permission,
+pub(crate) struct Find {
+    pub(crate) gateway: Gateway,
+    pub(crate) caller: Caller,
+    pub(crate) request: FindObject,
+    pub(crate) version: Option<port::VersionId>,
+    pub(crate) permission: Permission,
 }
 
 #[expect(clippy::large_enum_variant, reason = "the large variant is the usual one")]
-pub(in crate::objects) enum Sought {
+pub(crate) enum Sought {
     Seen(Seen),
     /// The bucket lacks the key, but a store may hold it. The error is for the case that none does.
     Unlisted(UsableBucket, Error),
 }
 
 /// A version on which the caller has the permission.
-pub(in crate::objects) struct Seen {
-    pub(in crate::objects) guarded: Guarded,
-    pub(in crate::objects) details: ObjectDetails,
-    pub(in crate::objects) info: ObjectInfo,
-    pub(in crate::objects) record: ObjectRecord,
-    pub(in crate::objects) replication: Option<&'static str>,
+pub(crate) struct Seen {
+    pub(crate) guarded: Guarded,
+    pub(crate) details: ObjectDetails,
+    pub(crate) info: ObjectInfo,
+    pub(crate) record: ObjectRecord,
+    pub(crate) replication: Option<&'static str>,
     /// A blob of it that was looked up already.
-    pub(in crate::objects) known: Option<(BlobId, BlobRecord)>,
-    pub(in crate::objects) external: Option<Box<External>>,
+    pub(crate) known: Option<(BlobId, BlobRecord)>,
+    pub(crate) external: Option<Box<External>>,
     /// Why its named key cannot be used.
-    pub(in crate::objects) refusal: Option<Box<Error>>,
+    pub(crate) refusal: Option<Box<Error>>,
 }
 
 /// What a key holds, before authorization.
@@ -60,7 +60,7 @@ struct Entry {
 }
 
 impl Find {
-    pub(in crate::objects) fn run(&self, tables: &View) -> Result<Sought, Error> {
+    pub(crate) fn run(&self, tables: &View) -> Result<Sought, Error> {
         // Open the bucket. An alias shows it as it was at the position `at`.
         self.check_alias()?;
         let (guarded, at) = self

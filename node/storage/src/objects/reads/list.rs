@@ -14,7 +14,7 @@ use crate::objects::translate;
 use api_s3::documents::Permission;
 
 impl Gateway {
-    pub(in crate::objects) async fn do_list_objects(
+    pub(crate) async fn do_list_objects(
         &self,
         view: RequestView,
         caller: Caller,
@@ -97,7 +97,7 @@ impl Gateway {
     }
 }
 
-pub(in crate::objects) fn list_entry(key: &ObjectKey, record: &ObjectRecord) -> Result<ListEntry, Error> {
+pub(crate) fn list_entry(key: &ObjectKey, record: &ObjectRecord) -> Result<ListEntry, Error> {
     Ok(ListEntry {
         key: translate::port_object_key(key).ok_or(Error::Internal)?,
         size: record.size,
@@ -112,16 +112,16 @@ pub(in crate::objects) fn list_entry(key: &ObjectKey, record: &ObjectRecord) -> 
     })
 }
 
-pub(in crate::objects) fn bytes_of(text: &str) -> Bytes {
+pub(crate) fn bytes_of(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-pub(in crate::objects) fn cursor(name: &[u8]) -> Result<ListCursor, Error> {
+pub(crate) fn cursor(name: &[u8]) -> Result<ListCursor, Error> {
     text(name).map(ListCursor)
 }
 
 /// A name of the state as text. Keys are UTF-8, and so are their parts up to a delimiter that is.
-pub(in crate::objects) fn text(name: &[u8]) -> Result<String, Error> {
+pub(crate) fn text(name: &[u8]) -> Result<String, Error> {
     String::from_utf8(name.to_vec()).map_err(|_| {
         tracing::error!("a name in a listing is not UTF-8");
         Error::Internal

@@ -23,11 +23,11 @@ use crate::objects::permissions::authorize::Guarded;
 use crate::objects::permissions::decision::is_admin;
 use crate::tables::bucket_lookup::by_name_or_id;
 
-pub(in crate::objects) const NEEDS_PERMISSION: &str = "Reading a bucket's past needs holdfast:ReadHistory. Admins and the owner's \
+pub(crate) const NEEDS_PERMISSION: &str = "Reading a bucket's past needs holdfast:ReadHistory. Admins and the owner's \
     unrestricted keys have it. For others, the bucket policy must name it in an Allow on the bucket's ARN.";
 
 /// Whether aliases support the requests that need this permission.
-pub(in crate::objects) fn supports(permission: Permission) -> bool {
+pub(crate) fn supports(permission: Permission) -> bool {
     use Permission::{
         GetBucketLocation, GetObject, GetObjectAttributes, GetObjectTagging, ListBucket, ReadHistory,
     };
@@ -39,7 +39,7 @@ pub(in crate::objects) fn supports(permission: Permission) -> bool {
 
 impl Gateway {
     /// Like [`guarded`](Self::guarded). For an alias, also checks `ReadHistory` and returns the position to read at.
-    pub(in crate::objects) fn readable(
+    pub(crate) fn readable(
         &self,
         tables: &impl ReadTables,
         caller: &Caller,
@@ -61,7 +61,7 @@ impl Gateway {
     }
 
     /// The bucket of [`readable`](Self::readable), without blocking on the disk.
-    pub(in crate::objects) async fn open_readable(
+    pub(crate) async fn open_readable(
         &self,
         view: &RequestView,
         caller: &Caller,
@@ -76,7 +76,7 @@ impl Gateway {
     }
 
     /// Looks up the bucket part of an alias. The result is unversioned, and has no transfers to read through.
-    pub(in crate::objects) fn guarded_past(
+    pub(crate) fn guarded_past(
         &self,
         tables: &impl ReadTables,
         caller: &Caller,
@@ -109,7 +109,7 @@ fn no_such_point(message: impl Into<String>) -> Error {
 }
 
 /// The position of a snapshot or time.
-pub(in crate::objects) fn position(
+pub(crate) fn position(
     metadata: &Metadata,
     tables: &impl ReadTables,
     bucket: BucketId,
@@ -164,7 +164,7 @@ fn position_at(
 }
 
 /// Refuses a version whose bytes were not kept.
-pub(in crate::objects) fn check_content(object: &PastObject) -> Result<(), Error> {
+pub(crate) fn check_content(object: &PastObject) -> Result<(), Error> {
     if object.has_content() {
         return Ok(());
     }

@@ -25,24 +25,24 @@ pub struct ObjectHandle {
     external: Option<Box<External>>,
     /// Without it, SSE-C content is read as ciphertext.
     key: Option<ContentKey>,
-    pub(in crate::objects) replication: Option<&'static str>,
+    pub(crate) replication: Option<&'static str>,
     /// Why its named key cannot be used. As on AWS, only the content needs the key.
     refusal: Option<Box<Error>>,
-    pub(in crate::objects) details: ObjectDetails,
+    pub(crate) details: ObjectDetails,
 }
 
 impl ObjectHandle {
-    pub(in crate::objects) fn check_key(&self) -> Result<(), Error> {
+    pub(crate) fn check_key(&self) -> Result<(), Error> {
         self.refusal.as_deref().cloned().map_or(Ok(()), Err)
     }
 
     /// Whether another version of the bucket can refer to the same content.
-    pub(in crate::objects) fn is_shareable(&self) -> bool {
+    pub(crate) fn is_shareable(&self) -> bool {
         self.external.is_none() && self.key.is_none()
     }
 
     /// Whether some of its bytes are known to be unreadable.
-    pub(in crate::objects) async fn is_lost(&self, view: &RequestView) -> Result<bool, Error> {
+    pub(crate) async fn is_lost(&self, view: &RequestView) -> Result<bool, Error> {
         let checked = view.query(self.record.clone(), |view, record| {
             crate::objects::transfers::lost_copies::is_lost(view.tables(), record).map_err(state_fault)
         });
@@ -50,7 +50,7 @@ impl ObjectHandle {
     }
 
     /// Returns the memory for reading `range`. The caller reserves it, and then opens exactly that range.
-    pub(in crate::objects) async fn prepay(&mut self, range: ByteRange) -> Result<u64, Error> {
+    pub(crate) async fn prepay(&mut self, range: ByteRange) -> Result<u64, Error> {
         self.source.budget.is_prepaid = true;
         let mut memory = source_memory(range.length);
         if self.external.is_none() && range.length > 0 {
@@ -62,16 +62,16 @@ impl ObjectHandle {
         Ok(memory)
     }
 
-    pub(in crate::objects) fn record(&self) -> &ObjectRecord {
+    pub(crate) fn record(&self) -> &ObjectRecord {
         &self.record
     }
 
-    pub(in crate::objects) fn into_record(self) -> ObjectRecord {
+    pub(crate) fn into_record(self) -> ObjectRecord {
         self.record
     }
 
     /// The second half of a GET: streams a range from the blobs, or from the store that still holds the bytes.
-    pub(in crate::objects) async fn open(self, range: ByteRange) -> Result<ObjectBody, Error> {
+    pub(crate) async fn open(self, range: ByteRange) -> Result<ObjectBody, Error> {
         self.check_key()?;
         let Self {
             view,
@@ -105,7 +105,7 @@ impl ObjectHandle {
 impl Gateway {
     /// The first half of a GET, and all of a HEAD. The handle keeps the view, so the content belongs to these headers
     /// even if the key is overwritten before it is opened.
-    pub(in crate::objects) async fn do_find_object(
+    pub(crate) async fn do_find_object(
         &self,
         view: RequestView,
         caller: Caller,
@@ -136,7 +136,7 @@ impl Gateway {
     }
 
     /// Finds a version on which the caller has a permission. Returns the view on which it was found.
-    pub(in crate::objects) async fn seek(
+    pub(crate) async fn seek(
         &self,
         mut view: RequestView,
         caller: Caller,
@@ -168,7 +168,7 @@ impl Gateway {
     }
 
     /// Opens a version for a job.
-    pub(in crate::objects) fn handle_of(
+    pub(crate) fn handle_of(
         &self,
         view: RequestView,
         user: &Arc<str>,

@@ -20,7 +20,7 @@ const PAGE_BYTES: u64 = 32 << 30;
 /// Shorter than the other site waits.
 const PROBE_TIME: Duration = Duration::from_secs(5);
 
-pub(in crate::objects) fn examine(
+pub(crate) fn examine(
     tables: &impl ReadTables,
     bucket: BucketId,
     after: Option<&ListPosition>,
@@ -69,11 +69,7 @@ pub(crate) fn finding(
 
 impl Gateway {
     /// Whether this site could send to the bucket `instance` after a switch.
-    pub(in crate::objects) async fn probe_peer(
-        &self,
-        to: Option<Destination>,
-        instance: &str,
-    ) -> Result<(), String> {
+    pub(crate) async fn probe_peer(&self, to: Option<Destination>, instance: &str) -> Result<(), String> {
         let destination = to.ok_or("no target is granted for its rule")?;
         let store = self.targets.store(&destination).await?;
         let writer = store.versioned().ok_or("its target keeps no versions")?;

@@ -62,7 +62,7 @@ fn is_granted(site: &SiteRecord, caller: &Caller) -> bool {
 
 /// A fenced site receives no rights, owners or ACLs, so it cannot tell what a client may still do.
 /// It admits only operators and the replication user of `bucket`.
-pub(in crate::objects) fn check_not_fenced(
+pub(crate) fn check_not_fenced(
     policy: &dyn AccessPolicy,
     tables: &impl ReadTables,
     caller: &Caller,
@@ -85,7 +85,7 @@ pub(in crate::objects) fn check_not_fenced(
 }
 
 /// Whether the request is a replicated write. It fails unless it comes from the replication user of a standby.
-pub(in crate::objects) fn admit_replica(
+pub(crate) fn admit_replica(
     tables: &impl ReadTables,
     caller: &Caller,
     bucket: BucketId,
@@ -105,10 +105,7 @@ pub(in crate::objects) fn admit_replica(
 }
 
 /// Refuses a client's write to a standby before its body is read. The state machine checks again.
-pub(in crate::objects) fn check_client_write(
-    tables: &impl ReadTables,
-    guarded: &Guarded,
-) -> Result<(), Error> {
+pub(crate) fn check_client_write(tables: &impl ReadTables, guarded: &Guarded) -> Result<(), Error> {
     if !guarded.is_replication && replication::is_standby(tables, guarded.bucket.id).map_err(state_fault)? {
         return Err(refusal(Rejection::Standby));
     }
@@ -116,7 +113,7 @@ pub(in crate::objects) fn check_client_write(
 }
 
 /// The stamp for the footers of a late replica. It precedes all other writes, so a rebuild does not put it on top.
-pub(in crate::objects) fn late_order(
+pub(crate) fn late_order(
     tables: &impl ReadTables,
     caller: &Caller,
     bucket: BucketId,
@@ -139,7 +136,7 @@ pub(in crate::objects) fn late_order(
 }
 
 /// Turns the commit of a new version into that of a replica, if the request is a replicated write.
-pub(in crate::objects) fn commit_for(gateway: &Gateway, caller: &Caller, command: Command) -> Command {
+pub(crate) fn commit_for(gateway: &Gateway, caller: &Caller, command: Command) -> Command {
     let Some(mut replica) = caller.context().replica.as_deref().copied() else {
         return command;
     };
@@ -191,7 +188,7 @@ enum Accepted {
 }
 
 impl Gateway {
-    pub(in crate::objects) async fn do_replicate(
+    pub(crate) async fn do_replicate(
         &self,
         view: RequestView,
         caller: Caller,

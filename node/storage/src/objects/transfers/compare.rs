@@ -46,7 +46,7 @@ impl Source {
 }
 
 /// Compares two bodies of the same length.
-pub(in crate::objects) async fn have_same_bytes(
+pub(crate) async fn have_same_bytes(
     mut theirs: ReadBody,
     mut ours: ObjectBody,
     throttle: Option<Throttle>,

@@ -21,7 +21,7 @@ use crate::pace::Throttle;
 use crate::replicas::WrittenBody;
 
 /// A larger object is written in parts. Unit tests use sizes that fit in memory.
-pub(in crate::objects) const LARGEST_BODY: u64 = if cfg!(test) {
+pub(crate) const LARGEST_BODY: u64 = if cfg!(test) {
     2 * limits::MIN_PART_SIZE
 } else {
     limits::BLOB_SIZE * limits::INLINE_BLOBS as u64
@@ -32,24 +32,24 @@ const NOT_ITS_MD5: RewriteError = RewriteError::Impossible(
 );
 
 /// The copy of one object or version.
-pub(in crate::objects) struct ObjectCopy<'a> {
-    pub(in crate::objects) source: &'a Source,
-    pub(in crate::objects) key: &'a ObjectKey,
+pub(crate) struct ObjectCopy<'a> {
+    pub(crate) source: &'a Source,
+    pub(crate) key: &'a ObjectKey,
     /// The version id at the store.
-    pub(in crate::objects) version: Option<&'a str>,
-    pub(in crate::objects) bucket: &'a BucketRecord,
+    pub(crate) version: Option<&'a str>,
+    pub(crate) bucket: &'a BucketRecord,
     /// The version that the footers describe.
-    pub(in crate::objects) object: &'a ObjectRecord,
+    pub(crate) object: &'a ObjectRecord,
 }
 
-pub(in crate::objects) enum WrittenCopy {
+pub(crate) enum WrittenCopy {
     Body(Box<WrittenBody>),
     Parts(Box<WrittenParts>),
 }
 
 impl ObjectCopy<'_> {
     /// Returns what was written, and its MD5.
-    pub(in crate::objects) async fn write(
+    pub(crate) async fn write(
         &self,
         opened: Opened,
         throttle: Throttle,
@@ -124,7 +124,7 @@ impl ObjectCopy<'_> {
 }
 
 /// The store's ETag, if it has the form of an S3 ETag.
-pub(in crate::objects) fn claimed_etag(head: &Head) -> Option<ETag> {
+pub(crate) fn claimed_etag(head: &Head) -> Option<ETag> {
     head.etag.as_deref()?.parse().ok()
 }
 

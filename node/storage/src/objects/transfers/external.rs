@@ -66,10 +66,7 @@ impl Source {
     }
 
     /// Gives an original the bucket's default storage class, and only metadata that every node knows.
-    pub(in crate::objects) fn adapted(
-        &self,
-        mut found: FoundOriginal,
-    ) -> Result<FoundOriginal, RewriteError> {
+    pub(crate) fn adapted(&self, mut found: FoundOriginal) -> Result<FoundOriginal, RewriteError> {
         let parts = &self.gateway.parts;
         drop_unsupported(&parts.metadata.local(), &mut found.object.metadata)?;
         let policy = parts.backends.policy();
@@ -82,7 +79,7 @@ impl Source {
         Ok(found)
     }
 
-    pub(in crate::objects) fn command(&self, revision: Option<u64>, change: TransferChange) -> Command {
+    pub(crate) fn command(&self, revision: Option<u64>, change: TransferChange) -> Command {
         Command::ChangeTransfer(Box::new(ChangeTransfer {
             bucket: self.bucket,
             transfer: self.transfer,
@@ -133,7 +130,7 @@ fn drop_unsupported(tables: &impl ReadTables, metadata: &mut Vec<MetadataPair>) 
     Ok(())
 }
 
-pub(in crate::objects) fn found_original(key: &ObjectKey, head: Head) -> Result<FoundOriginal, RewriteError> {
+pub(crate) fn found_original(key: &ObjectKey, head: Head) -> Result<FoundOriginal, RewriteError> {
     let Head {
         size,
         tag,
@@ -168,7 +165,7 @@ pub(in crate::objects) fn found_original(key: &ObjectKey, head: Head) -> Result<
 }
 
 /// The store's ETag or, if it has no usable one, one in the multipart form, which clients do not take for an MD5.
-pub(in crate::objects) fn shown_etag(etag: Option<&str>, tag: &str) -> ETag {
+pub(crate) fn shown_etag(etag: Option<&str>, tag: &str) -> ETag {
     etag.and_then(|etag| etag.parse().ok())
         .unwrap_or_else(|| ETag::of_parts(Md5::digest(tag).into(), 1))
 }
@@ -218,16 +215,16 @@ impl OriginalLocation {
 
 /// Where the bytes of one version are.
 #[derive(Debug)]
-pub(in crate::objects) struct External {
-    pub(in crate::objects) source: Source,
-    pub(in crate::objects) key: ObjectKey,
-    pub(in crate::objects) tag: String,
+pub(crate) struct External {
+    pub(crate) source: Source,
+    pub(crate) key: ObjectKey,
+    pub(crate) tag: String,
     /// False for a read of the past, which must not change the bucket.
-    pub(in crate::objects) imports_changes: bool,
+    pub(crate) imports_changes: bool,
 }
 
 impl External {
-    pub(in crate::objects) fn of(
+    pub(crate) fn of(
         gateway: &Gateway,
         tables: &impl ReadTables,
         (bucket, key, object): (BucketId, &ObjectKey, &ObjectRecord),
@@ -251,7 +248,7 @@ impl External {
     }
 
     /// Fails unless the original is unchanged. If it was overwritten, the version is updated for the next try.
-    pub(in crate::objects) async fn read(
+    pub(crate) async fn read(
         &self,
         offset: u64,
         length: u64,
@@ -276,11 +273,7 @@ impl External {
         .boxed())
     }
 
-    pub(in crate::objects) async fn open(
-        &self,
-        budget: &UserBudget,
-        range: ByteRange,
-    ) -> Result<ObjectBody, Error> {
+    pub(crate) async fn open(&self, budget: &UserBudget, range: ByteRange) -> Result<ObjectBody, Error> {
         let memory = budget
             .take(source_memory(range.length).min(2 * range.length))
             .await?;

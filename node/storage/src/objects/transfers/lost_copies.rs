@@ -13,7 +13,7 @@ use super::verify::all_versions;
 use crate::metadata::lock_time::lock_time;
 use crate::objects::encryption::rewrite::{RewriteError, StoredBody};
 
-pub(in crate::objects) const LOST: &str = "its copy in the bucket has no good replica; run `migrate --update` or upload it with an \
+pub(crate) const LOST: &str = "its copy in the bucket has no good replica; run `migrate --update` or upload it with an \
     S3 client, or, with --versions, migrate into a new bucket";
 
 impl Source {
@@ -27,7 +27,7 @@ impl Source {
     }
 
     /// The attributes for the replacement of the key's lost copy, whose original has the attributes `source`.
-    pub(in crate::objects) fn repaired_attributes(
+    pub(crate) fn repaired_attributes(
         &self,
         key: &ObjectKey,
         source: &ObjectAttributes,
@@ -101,14 +101,14 @@ fn has_lost_version(
 }
 
 /// Whether one of the version's blobs cannot be recovered from its present replicas.
-pub(in crate::objects) fn is_lost(tables: &impl ReadTables, object: &ObjectRecord) -> Result<bool, Fault> {
+pub(crate) fn is_lost(tables: &impl ReadTables, object: &ObjectRecord) -> Result<bool, Fault> {
     let bodies = StoredBody::all_of(tables, object)?;
     has_lost_piece(tables, bodies.iter().flat_map(|body| &body.record.pieces))
 }
 
 /// Whether a piece is known to be unreadable. Every operation that makes an object of stored bytes without reading them
 /// checks this first.
-pub(in crate::objects) fn has_lost_piece<'a>(
+pub(crate) fn has_lost_piece<'a>(
     tables: &impl ReadTables,
     pieces: impl IntoIterator<Item = &'a Piece>,
 ) -> Result<bool, Fault> {

@@ -11,7 +11,7 @@ use super::verify::{Comparison, Verifier, all_versions, has_same_tag, retried};
 use crate::objects::encryption::rewrite::RewriteError;
 
 /// Precedes the store's cursor on these pages.
-pub(in crate::objects) const CURSOR: &str = "\0versions:";
+pub(crate) const CURSOR: &str = "\0versions:";
 
 enum Search {
     /// This key of the source has such a version.
@@ -22,11 +22,7 @@ enum Search {
 
 impl Verifier {
     /// Adds the result of one page to `comparison`. The search ends at the first such version.
-    pub(in crate::objects) async fn find_old_versions(
-        &self,
-        cursor: &str,
-        mut comparison: Comparison,
-    ) -> Comparison {
+    pub(crate) async fn find_old_versions(&self, cursor: &str, mut comparison: Comparison) -> Comparison {
         match self.search(cursor).await {
             Ok(Search::Clean(next)) => comparison.next = next.map(|next| format!("{CURSOR}{next}")),
             Ok(Search::Found(key)) => {

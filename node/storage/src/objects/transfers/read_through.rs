@@ -32,7 +32,7 @@ const EARLIER_PAGES: usize = 100;
 
 impl Gateway {
     /// Imports a key that a write's conditions, or the bucket's version history, depend on. Returns whether it has.
-    pub(in crate::objects) async fn prepare_write(
+    pub(crate) async fn prepare_write(
         &self,
         view: &RequestView,
         bucket: &UsableBucket,
@@ -44,7 +44,7 @@ impl Gateway {
     }
 
     /// Returns whether a store holds a key that the view knows nothing of. A newer view then has a row for it.
-    pub(in crate::objects) async fn read_through(
+    pub(crate) async fn read_through(
         &self,
         view: &RequestView,
         bucket: &UsableBucket,
@@ -107,7 +107,7 @@ impl Gateway {
     }
 
     /// The result can be empty although more follows.
-    pub(in crate::objects) async fn merge_unlisted(
+    pub(crate) async fn merge_unlisted(
         &self,
         view: &RequestView,
         bucket: &UsableBucket,

@@ -89,11 +89,7 @@ impl Source {
     }
 }
 
-pub(in crate::objects) fn check_headers(
-    key: &ObjectKey,
-    source: &Head,
-    copy: &ObjectRecord,
-) -> Result<(), RewriteError> {
+pub(crate) fn check_headers(key: &ObjectKey, source: &Head, copy: &ObjectRecord) -> Result<(), RewriteError> {
     let wanted = found_original(key, source.clone())?.object;
     let mut headers = copy.headers.clone().unwrap_or_default();
     headers.attributes = None;
@@ -105,7 +101,7 @@ pub(in crate::objects) fn check_headers(
 }
 
 /// The copy may have a stricter retention, such as the bucket's default.
-pub(in crate::objects) fn check_attributes(
+pub(crate) fn check_attributes(
     source: &Details,
     copy: &ObjectRecord,
     now: ExpiryTime,

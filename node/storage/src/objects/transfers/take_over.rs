@@ -149,7 +149,7 @@ impl Source {
         self.conclude_take_over(key, &outcome.map_err(execute_failed)?, 0)
     }
 
-    pub(in crate::objects) async fn open_original(
+    pub(crate) async fn open_original(
         &self,
         key: &ObjectKey,
         version: Option<&str>,
@@ -368,10 +368,7 @@ impl Source {
     }
 }
 
-pub(in crate::objects) fn check_outcome(
-    command: &'static str,
-    outcome: &Outcome,
-) -> Result<(), RewriteError> {
+pub(crate) fn check_outcome(command: &'static str, outcome: &Outcome) -> Result<(), RewriteError> {
     match outcome {
         Outcome::Done => Ok(()),
         Outcome::Rejected(Rejection::RecordTooLarge) => Err(TOO_MUCH_METADATA),
@@ -394,7 +391,7 @@ pub(in crate::objects) fn check_outcome(
 }
 
 /// The tags and the lock of an original. A retention that has ended by the expiry clock `now` is left out.
-pub(in crate::objects) fn attributes_of(details: &Details, now: ExpiryTime) -> ObjectAttributes {
+pub(crate) fn attributes_of(details: &Details, now: ExpiryTime) -> ObjectAttributes {
     let mut tags = details.tags.clone();
     tags.sort();
     let retention = details.retention.map(|retention| Retention {

@@ -31,10 +31,10 @@ const CONCURRENCY: usize = 8;
 const RETRIES: u32 = 6;
 const LONGEST_DELAY: Duration = Duration::from_secs(30);
 
-pub(in crate::objects) const MISSING: &str = "it is not in the bucket; run the transfer again";
-pub(in crate::objects) const CHANGED: &str =
+pub(crate) const MISSING: &str = "it is not in the bucket; run the transfer again";
+pub(crate) const CHANGED: &str =
     "the bucket holds other content; `migrate --update` takes over changes of the source";
-pub(in crate::objects) const OTHER_BYTES: &str =
+pub(crate) const OTHER_BYTES: &str =
     "its bytes differ from the bucket's; upload the right ones with an S3 client";
 const MISSING_VERSION: &str =
     "the bucket lacks one of its versions or delete markers, which was not copied yet or was deleted since";
@@ -74,7 +74,7 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    pub(in crate::objects) fn count(&mut self, key: String, verdict: Result<Verdict, RewriteError>) {
+    pub(crate) fn count(&mut self, key: String, verdict: Result<Verdict, RewriteError>) {
         match verdict {
             Ok(verdict) => {
                 self.superseded += u64::from(verdict.is_superseded);
@@ -93,18 +93,18 @@ impl Comparison {
 
 /// The result for a key without a difference.
 #[derive(Default)]
-pub(in crate::objects) struct Verdict {
-    pub(in crate::objects) pairs: Vec<Pair>,
+pub(crate) struct Verdict {
+    pub(crate) pairs: Vec<Pair>,
     /// Whether a client's write or delete stands in for a version of the source.
-    pub(in crate::objects) is_superseded: bool,
+    pub(crate) is_superseded: bool,
 }
 
 /// A version at the source and its counterpart in the bucket.
-pub(in crate::objects) struct Pair {
-    pub(in crate::objects) source: Version,
-    pub(in crate::objects) copy: Box<ObjectRecord>,
-    pub(in crate::objects) is_proven: bool,
-    pub(in crate::objects) is_lost: bool,
+pub(crate) struct Pair {
+    pub(crate) source: Version,
+    pub(crate) copy: Box<ObjectRecord>,
+    pub(crate) is_proven: bool,
+    pub(crate) is_lost: bool,
 }
 
 impl Verifier {
@@ -144,7 +144,7 @@ impl Verifier {
         Ok(comparison)
     }
 
-    pub(in crate::objects) async fn check(&self, history: &History) -> Result<Verdict, RewriteError> {
+    pub(crate) async fn check(&self, history: &History) -> Result<Verdict, RewriteError> {
         let name = history.key.strip_prefix(self.spec.prefixes().1);
         // The folder marker of a stripped prefix stands for the bucket itself.
         if name == Some("") && history.versions.iter().all(|version| version.size == 0) {
@@ -203,11 +203,7 @@ impl Verifier {
     }
 
     /// Returns the source's metadata if both sides have the same bytes.
-    pub(in crate::objects) async fn check_bytes(
-        &self,
-        key: &ObjectKey,
-        pair: &Pair,
-    ) -> Result<Details, RewriteError> {
+    pub(crate) async fn check_bytes(&self, key: &ObjectKey, pair: &Pair) -> Result<Details, RewriteError> {
         match Box::pin(self.read_both(key, pair)).await {
             Err(RewriteError::Failed(_)) => Err(Impossible(UNREADABLE)),
             result => result,
@@ -243,16 +239,16 @@ impl Verifier {
 }
 
 /// Finds the bucket's counterparts of the source's versions of one key.
-pub(in crate::objects) struct Matcher {
-    pub(in crate::objects) transfer: TransferKey,
-    pub(in crate::objects) key: ObjectKey,
-    pub(in crate::objects) with_versions: bool,
+pub(crate) struct Matcher {
+    pub(crate) transfer: TransferKey,
+    pub(crate) key: ObjectKey,
+    pub(crate) with_versions: bool,
     /// Whether the same size is enough, because the caller checks the content.
-    pub(in crate::objects) accepts_size: bool,
+    pub(crate) accepts_size: bool,
 }
 
 impl Matcher {
-    pub(in crate::objects) async fn run(
+    pub(crate) async fn run(
         self,
         gateway: &Gateway,
         versions: Vec<Version>,
@@ -362,11 +358,7 @@ fn conflict(source: &Version, held: &[VersionEntry]) -> &'static str {
 }
 
 /// Whether the entry has the source's ETag, or was copied from an original with its tag. Delete markers are all alike.
-pub(in crate::objects) fn has_same_tag(
-    source: &Version,
-    entry: &VersionEntry,
-    original: Option<&Original>,
-) -> bool {
+pub(crate) fn has_same_tag(source: &Version, entry: &VersionEntry, original: Option<&Original>) -> bool {
     let VersionEntry::Object(object) = entry else {
         return true;
     };
@@ -378,7 +370,7 @@ pub(in crate::objects) fn has_same_tag(
 }
 
 /// The versions and delete markers of a key, newest first.
-pub(in crate::objects) fn all_versions(
+pub(crate) fn all_versions(
     tables: &impl ReadTables,
     bucket: BucketId,
     wanted: &ObjectKey,

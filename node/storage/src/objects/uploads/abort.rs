@@ -10,7 +10,7 @@ use crate::metadata::RequestView;
 use crate::objects::gateway::Gateway;
 
 impl Gateway {
-    pub(in crate::objects) async fn do_abort_upload(
+    pub(crate) async fn do_abort_upload(
         &self,
         view: RequestView,
         caller: Caller,

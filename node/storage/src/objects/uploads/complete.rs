@@ -45,7 +45,7 @@ enum AcceptedComplete {
 
 impl Gateway {
     /// Turns the listed parts of an upload into a version.
-    pub(in crate::objects) async fn do_complete_upload(
+    pub(crate) async fn do_complete_upload(
         &self,
         view: RequestView,
         caller: Caller,

@@ -37,7 +37,7 @@ struct AcceptedCreate {
 
 impl Gateway {
     /// Opens a multipart upload.
-    pub(in crate::objects) async fn do_create_upload(
+    pub(crate) async fn do_create_upload(
         &self,
         view: RequestView,
         caller: Caller,

@@ -17,7 +17,7 @@ use crate::objects::reads::list::{bytes_of, text};
 use crate::objects::translate;
 
 impl Gateway {
-    pub(in crate::objects) fn do_list_parts(
+    pub(crate) fn do_list_parts(
         &self,
         view: &RequestView,
         caller: &Caller,
@@ -69,7 +69,7 @@ impl Gateway {
         Ok((page, open.record.storage_class))
     }
 
-    pub(in crate::objects) fn do_list_uploads(
+    pub(crate) fn do_list_uploads(
         &self,
         view: &RequestView,
         caller: &Caller,

@@ -19,12 +19,12 @@ use crate::objects::translate;
 const PARTS_PER_STEP: usize = 1_000;
 
 /// A list of parts that fits what is there.
-pub(in crate::objects) struct Listed {
-    pub(in crate::objects) bits: Bytes,
-    pub(in crate::objects) digest: Digest,
-    pub(in crate::objects) size: u64,
-    pub(in crate::objects) etag: ETag,
-    pub(in crate::objects) checksum: Option<ObjectChecksum>,
+pub(crate) struct Listed {
+    pub(crate) bits: Bytes,
+    pub(crate) digest: Digest,
+    pub(crate) size: u64,
+    pub(crate) etag: ETag,
+    pub(crate) checksum: Option<ObjectChecksum>,
 }
 
 impl Listed {
@@ -32,7 +32,7 @@ impl Listed {
     ///
     /// # Errors
     /// What S3 answers to a list that does not fit.
-    pub(in crate::objects) fn check(
+    pub(crate) fn check(
         tables: &impl ReadTables,
         upload: UploadId,
         record: &UploadRecord,

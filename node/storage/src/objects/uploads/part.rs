@@ -42,7 +42,7 @@ struct AcceptedPart {
 
 impl Gateway {
     /// Stores a part. A copy passes the memory that reading its source needs.
-    pub(in crate::objects) async fn do_upload_part<B: VerifiedBody>(
+    pub(crate) async fn do_upload_part<B: VerifiedBody>(
         &self,
         view: RequestView,
         caller: Caller,

@@ -14,7 +14,7 @@ const TIME_BYTES: usize = 7;
 ///
 /// # Errors
 /// Without randomness.
-pub(in crate::objects) fn generate(now: SystemTime) -> Result<UploadId, getrandom::Error> {
+pub(crate) fn generate(now: SystemTime) -> Result<UploadId, getrandom::Error> {
     let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     let micros = u64::try_from(since.as_micros()).unwrap_or(u64::MAX);
     let mut id = [0; 16];

@@ -30,7 +30,7 @@ use crate::objects::translate;
 const ATTEMPTS: usize = 5;
 
 /// Nodes of the first release cannot read the newer checksum algorithms.
-pub(in crate::objects) fn check_algorithm(
+pub(crate) fn check_algorithm(
     tables: &impl ReadTables,
     algorithm: Option<ChecksumAlgorithm>,
 ) -> Result<(), Error> {
@@ -65,7 +65,7 @@ impl Gateway {
     }
 
     /// Authorizes the write of a new object, and returns the attributes that the request gives it.
-    pub(in crate::objects) fn authorize_write(
+    pub(crate) fn authorize_write(
         &self,
         tables: &impl ReadTables,
         caller: &Caller,
@@ -135,7 +135,7 @@ impl Gateway {
     }
 
     /// What a caller who may read a version sees of its details.
-    pub(in crate::objects) fn details(
+    pub(crate) fn details(
         &self,
         caller: &Caller,
         guarded: &Guarded,
@@ -196,7 +196,7 @@ impl Gateway {
         .await
     }
 
-    pub(in crate::objects) async fn do_describe_object(
+    pub(crate) async fn do_describe_object(
         &self,
         view: RequestView,
         caller: Caller,
@@ -245,7 +245,7 @@ impl Gateway {
         })
     }
 
-    pub(in crate::objects) async fn do_change_object(
+    pub(crate) async fn do_change_object(
         &self,
         mut view: RequestView,
         caller: Caller,
@@ -363,12 +363,7 @@ impl Gateway {
     }
 
     /// Whether a request asks to bypass governance retention and may do so.
-    pub(in crate::objects) fn bypasses_governance(
-        &self,
-        caller: &Caller,
-        guarded: &Guarded,
-        key: &str,
-    ) -> bool {
+    pub(crate) fn bypasses_governance(&self, caller: &Caller, guarded: &Guarded, key: &str) -> bool {
         caller.context().bypasses_governance
             && guarded.bucket.record.lock.is_some()
             && self

@@ -6,14 +6,14 @@ use bytes::{Bytes, BytesMut};
 const PIECE: usize = 64 << 10;
 
 #[derive(Clone)]
-pub(in crate::objects) struct BufferedBody {
+pub(crate) struct BufferedBody {
     unread: Bytes,
     declared: Option<ChecksumAlgorithm>,
     digests: Digests,
 }
 
 impl BufferedBody {
-    pub(in crate::objects) async fn receive(mut body: impl VerifiedBody) -> Result<Self, BodyError> {
+    pub(crate) async fn receive(mut body: impl VerifiedBody) -> Result<Self, BodyError> {
         let declared = body.declared_checksum();
         let mut buffer = BytesMut::with_capacity(body.length() as usize);
         while let Some(piece) = body.next().await? {
@@ -29,10 +29,7 @@ impl BufferedBody {
 }
 
 /// Receives and verifies the rest of a body without keeping it.
-pub(in crate::objects) async fn discard(
-    mut body: impl VerifiedBody,
-    mut received: u64,
-) -> Result<(), BodyError> {
+pub(crate) async fn discard(mut body: impl VerifiedBody, mut received: u64) -> Result<(), BodyError> {
     while let Some(piece) = body.next().await? {
         received += piece.len() as u64;
     }

@@ -17,7 +17,7 @@ use crate::objects::gateway::Gateway;
 use crate::replicas::{WriteError, WriteMemory};
 
 /// A body whose beginning may have been replaced by compressed frames. Its digests describe the client's bytes.
-pub(in crate::objects) struct FramedBody<B> {
+pub(crate) struct FramedBody<B> {
     frames: VecDeque<Bytes>,
     /// Bytes that were read beyond the last frame.
     rest: Bytes,
@@ -28,7 +28,7 @@ pub(in crate::objects) struct FramedBody<B> {
 
 impl Gateway {
     /// Compresses `body`, of which nothing has been read. Returns its index if it shrank.
-    pub(in crate::objects) async fn compress<B: VerifiedBody>(
+    pub(crate) async fn compress<B: VerifiedBody>(
         &self,
         user: &Arc<str>,
         body: &mut FramedBody<B>,
@@ -59,7 +59,7 @@ impl Gateway {
 }
 
 impl<B: VerifiedBody> FramedBody<B> {
-    pub(in crate::objects) fn new(body: B) -> Self {
+    pub(crate) fn new(body: B) -> Self {
         Self {
             frames: VecDeque::new(),
             rest: Bytes::new(),

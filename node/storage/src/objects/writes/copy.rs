@@ -72,7 +72,7 @@ impl Gateway {
         Ok(caller.with_context(context))
     }
 
-    pub(in crate::objects) async fn do_copy_object(
+    pub(crate) async fn do_copy_object(
         &self,
         mut view: RequestView,
         caller: Caller,
@@ -153,7 +153,7 @@ impl Gateway {
         Err(unavailable())
     }
 
-    pub(in crate::objects) async fn do_copy_part(
+    pub(crate) async fn do_copy_part(
         &self,
         view: RequestView,
         caller: Caller,

@@ -31,8 +31,8 @@ const PART_SIZE: u64 = if cfg!(test) {
     8 * limits::BLOB_SIZE
 };
 
-pub(in crate::objects) struct WrittenParts {
-    pub(in crate::objects) parts: CopiedParts,
+pub(crate) struct WrittenParts {
+    pub(crate) parts: CopiedParts,
     _upload: AbortOnDrop,
 }
 
@@ -59,7 +59,7 @@ impl Drop for AbortOnDrop {
 
 impl ObjectCopy<'_> {
     /// Returns the parts, and the MD5 of all their bytes.
-    pub(in crate::objects) async fn write_parts(
+    pub(crate) async fn write_parts(
         &self,
         pieces: BoxStream<'static, Bytes>,
     ) -> Result<(WrittenParts, [u8; 16]), RewriteError> {

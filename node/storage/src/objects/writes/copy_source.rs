@@ -13,16 +13,16 @@ use crate::objects::gateway::Gateway;
 use crate::pace::Throttle;
 
 /// Why a source ended early. The writer only sees a short body.
-pub(in crate::objects) struct ReadFailure<E>(Arc<Mutex<Option<E>>>);
+pub(crate) struct ReadFailure<E>(Arc<Mutex<Option<E>>>);
 
 impl<E> ReadFailure<E> {
-    pub(in crate::objects) fn take(&self) -> Option<E> {
+    pub(crate) fn take(&self) -> Option<E> {
         self.0.lock().take()
     }
 }
 
 /// The pieces up to the first error, each delayed by the throttle.
-pub(in crate::objects) fn copy_source<E: Send + 'static>(
+pub(crate) fn copy_source<E: Send + 'static>(
     pieces: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
     throttle: Option<Throttle>,
 ) -> (BoxStream<'static, Bytes>, ReadFailure<E>) {
@@ -45,7 +45,7 @@ pub(in crate::objects) fn copy_source<E: Send + 'static>(
 
 impl Gateway {
     /// The opaque type keeps the stream's lifetime out of the callers' futures, which would not be `Send` otherwise.
-    pub(in crate::objects) fn body_from(
+    pub(crate) fn body_from(
         &self,
         pieces: BoxStream<'static, Bytes>,
         size: u64,

@@ -29,7 +29,7 @@ struct Allowed {
 
 impl Gateway {
     /// Authorizes each key for itself.
-    pub(in crate::objects) async fn do_delete_objects(
+    pub(crate) async fn do_delete_objects(
         &self,
         view: RequestView,
         caller: Caller,

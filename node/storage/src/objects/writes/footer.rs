@@ -50,7 +50,7 @@ pub struct Rewrite {
 }
 
 impl WriteFacts {
-    pub(in crate::objects) fn of_rewrite(
+    pub(crate) fn of_rewrite(
         object: &ObjectRecord,
         bucket: &BucketRecord,
         is_part: bool,
@@ -97,7 +97,7 @@ impl WriteFacts {
         }
     }
 
-    pub(in crate::objects) fn entries(self) -> Vec<(String, String)> {
+    pub(crate) fn entries(self) -> Vec<(String, String)> {
         let Self {
             mut headers,
             storage_class,
@@ -163,7 +163,7 @@ impl WriteFacts {
 }
 
 /// The standard HTTP headers, by their lower-case names.
-pub(in crate::objects) fn http_headers(headers: SystemHeaders) -> impl Iterator<Item = (String, String)> {
+pub(crate) fn http_headers(headers: SystemHeaders) -> impl Iterator<Item = (String, String)> {
     let SystemHeaders {
         content_type,
         content_encoding,

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use super::buffered::discard;
 
-pub(in crate::objects) struct LentBody<B> {
+pub(crate) struct LentBody<B> {
     length: u64,
     declared: Option<ChecksumAlgorithm>,
     received: u64,
@@ -20,9 +20,9 @@ enum Returned<B> {
 }
 
 /// The part of a [`LentBody`] that the writer has not read.
-pub(in crate::objects) struct Remainder<B>(oneshot::Receiver<Returned<B>>);
+pub(crate) struct Remainder<B>(oneshot::Receiver<Returned<B>>);
 
-pub(in crate::objects) fn lend<B: VerifiedBody>(body: B) -> (LentBody<B>, Remainder<B>) {
+pub(crate) fn lend<B: VerifiedBody>(body: B) -> (LentBody<B>, Remainder<B>) {
     let (sender, receiver) = oneshot::channel();
     let lent = LentBody {
         length: body.length(),
@@ -35,7 +35,7 @@ pub(in crate::objects) fn lend<B: VerifiedBody>(body: B) -> (LentBody<B>, Remain
 
 impl<B: VerifiedBody> Remainder<B> {
     /// Succeeds once the whole body has arrived and is verified.
-    pub(in crate::objects) async fn discard(self) -> Result<(), BodyError> {
+    pub(crate) async fn discard(self) -> Result<(), BodyError> {
         match self.0.await.map_err(|_| BodyError::Unread)? {
             Returned::Unfinished { body, received } => discard(body, received).await,
             Returned::Finished(outcome) => outcome,

@@ -37,7 +37,7 @@ impl LockClock {
 
 impl LockClockLead {
     /// Refuses a client's change that the lead [forbids](Self::forbids).
-    pub(in crate::objects) fn check(
+    pub(crate) fn check(
         self,
         object: &ObjectRecord,
         new: Option<Retention>,
@@ -61,7 +61,7 @@ impl Gateway {
     }
 
     /// Brings the stored clock up to date before a command that a retention could reject. Returns its lead, if any.
-    pub(in crate::objects) async fn update_lock_clock(
+    pub(crate) async fn update_lock_clock(
         &self,
         view: &RequestView,
         guarded: &Guarded,

@@ -9,7 +9,7 @@ use crate::replicas::{Eviction, Need, Space, max_headroom};
 
 /// What is known of the free space of a demand's backends.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::objects) enum FreeSpace {
+pub(crate) enum FreeSpace {
     /// It may grow by itself, once disks have reported and deleted uploads are reclaimed.
     Unsettled,
     Settled,
@@ -19,17 +19,17 @@ pub(in crate::objects) enum FreeSpace {
     Capped,
 }
 
-pub(in crate::objects) struct Outlook {
+pub(crate) struct Outlook {
     /// The backends on which a replica would fit.
-    pub(in crate::objects) backends: Vec<BackendId>,
-    pub(in crate::objects) frees_metadata: bool,
+    pub(crate) backends: Vec<BackendId>,
+    pub(crate) frees_metadata: bool,
     /// Whether a protected window or a snapshot keeps deleted data.
-    pub(in crate::objects) has_protected_history: bool,
+    pub(crate) has_protected_history: bool,
 }
 
 impl Outlook {
     /// Reads many rows.
-    pub(in crate::objects) fn of(
+    pub(crate) fn of(
         parts: &GatewayParts,
         demand: &SpaceDemand,
         fence: u64,

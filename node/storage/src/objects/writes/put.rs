@@ -35,18 +35,18 @@ use crate::objects::translate;
 use crate::replicas::{BodyFacts, Route, WrittenBody};
 
 /// Whose bytes a body is.
-pub(in crate::objects) struct BodyOf<'a> {
-    pub(in crate::objects) bucket: BucketId,
-    pub(in crate::objects) record: &'a BucketRecord,
-    pub(in crate::objects) key: &'a ObjectKey,
-    pub(in crate::objects) upload: Option<UploadPart>,
-    pub(in crate::objects) headers: Vec<(String, String)>,
-    pub(in crate::objects) user_metadata: Vec<(String, String)>,
-    pub(in crate::objects) order: OrderStamp,
+pub(crate) struct BodyOf<'a> {
+    pub(crate) bucket: BucketId,
+    pub(crate) record: &'a BucketRecord,
+    pub(crate) key: &'a ObjectKey,
+    pub(crate) upload: Option<UploadPart>,
+    pub(crate) headers: Vec<(String, String)>,
+    pub(crate) user_metadata: Vec<(String, String)>,
+    pub(crate) order: OrderStamp,
     /// The checksum that is computed although the client declares none.
-    pub(in crate::objects) computed: Option<ChecksumAlgorithm>,
+    pub(crate) computed: Option<ChecksumAlgorithm>,
     /// Memory to reserve for reading the source of a copy; 0 for a request body.
-    pub(in crate::objects) source_memory: u64,
+    pub(crate) source_memory: u64,
 }
 
 /// A PUT without its body. It owns its parts, because a query may move it to another thread.
@@ -85,7 +85,7 @@ struct NewVersion {
 
 impl Gateway {
     /// Stores an object. A copy passes the memory that reading its source needs.
-    pub(in crate::objects) async fn do_put_object<B: VerifiedBody>(
+    pub(crate) async fn do_put_object<B: VerifiedBody>(
         &self,
         mut view: RequestView,
         caller: Caller,
@@ -286,7 +286,7 @@ fn response(committed: &Committed, digests: &Digests, encryption: Encryption) ->
 /// The steps that PUT shares with uploaded parts, copies and rewrites.
 impl Gateway {
     /// Writes a user's body under its named key or the bucket's key. A buffered body brings its memory.
-    pub(in crate::objects) async fn write_body<B: VerifiedBody>(
+    pub(crate) async fn write_body<B: VerifiedBody>(
         &self,
         user: &Arc<str>,
         of: &BodyOf<'_>,
@@ -350,7 +350,7 @@ impl Gateway {
     }
 
     /// A [draft](Route::draft) of the route of a new body of `length` bytes.
-    pub(in crate::objects) fn place(
+    pub(crate) fn place(
         &self,
         tables: &View,
         bucket: &UsableBucket,
@@ -361,7 +361,7 @@ impl Gateway {
         draft.map_err(|error| place_failed(error).into())
     }
 
-    pub(in crate::objects) fn check_size(&self, size: u64) -> Result<(), Error> {
+    pub(crate) fn check_size(&self, size: u64) -> Result<(), Error> {
         let maximum = self.parts.limits.max_object_size;
         if size > maximum {
             Err(Error::TooLarge { maximum })
@@ -371,7 +371,7 @@ impl Gateway {
     }
 
     /// Where this request stands among others: after everything that was applied at its barrier.
-    pub(in crate::objects) fn order(&self, read_index: u64) -> OrderStamp {
+    pub(crate) fn order(&self, read_index: u64) -> OrderStamp {
         OrderStamp {
             incarnation: self.parts.incarnation,
             read_index,
@@ -382,7 +382,7 @@ impl Gateway {
 
 /// Answers a condition that fails already, before the body is read. One that holds is decided again
 /// where the write is applied.
-pub(in crate::objects) fn decide_early(
+pub(crate) fn decide_early(
     tables: &impl ReadTables,
     bucket: &UsableBucket,
     key: &ObjectKey,

@@ -14,7 +14,7 @@ use crate::tables::event_cursors::EventCursors;
 impl Gateway {
     /// Refuses a write before a byte of it is stored. A cluster that takes writes does so for the rest of its life, so
     /// the state is asked only until then.
-    pub(in crate::objects) async fn check_writable(&self, view: &RequestView) -> Result<(), Error> {
+    pub(crate) async fn check_writable(&self, view: &RequestView) -> Result<(), Error> {
         // A write must not miss its event because the leader has not registered a new endpoint yet.
         if !self.parts.backends.policy().automation.webhooks.is_empty() {
             Box::pin(self.register_endpoints(view)).await?;

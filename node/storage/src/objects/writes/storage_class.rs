@@ -8,20 +8,16 @@ use raft_types::records::StorageClass;
 
 use crate::objects::gateway::Gateway;
 
-pub(in crate::objects) struct ChosenClass {
+pub(crate) struct ChosenClass {
     /// Decides where the bytes are stored.
-    pub(in crate::objects) placement: StorageClass,
+    pub(crate) placement: StorageClass,
     /// The class that clients see.
-    pub(in crate::objects) label: Option<String>,
+    pub(crate) label: Option<String>,
 }
 
 impl Gateway {
     /// The request's class, or else the bucket's default. A class that is not defined is only a label.
-    pub(in crate::objects) fn choose_class(
-        &self,
-        caller: &Caller,
-        bucket: &BucketName,
-    ) -> Result<ChosenClass, Error> {
+    pub(crate) fn choose_class(&self, caller: &Caller, bucket: &BucketName) -> Result<ChosenClass, Error> {
         let policy = self.parts.backends.policy();
         let context = caller.context();
         let placement = match context.storage_class.as_deref().and_then(StorageClass::from_name) {
@@ -39,11 +35,7 @@ impl Gateway {
     }
 
     /// Refuses transitions that would move nothing.
-    pub(in crate::objects) fn check_transitions(
-        &self,
-        bucket: &str,
-        lifecycle: &Lifecycle,
-    ) -> Result<(), Error> {
+    pub(crate) fn check_transitions(&self, bucket: &str, lifecycle: &Lifecycle) -> Result<(), Error> {
         let bucket = BucketName::new(bucket).map_err(|_| Error::Internal)?;
         let usable = self.parts.backends.policy().usable_classes(&bucket);
         let missing = lifecycle.target_classes().find(|class| !usable.contains(class));

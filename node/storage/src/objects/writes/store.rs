@@ -40,14 +40,14 @@ use crate::replicas::{Route, WrittenBody};
 pub(super) type Stored = (WrittenBody, Encryption);
 
 /// A PUT, an uploaded part or a copy.
-pub(in crate::objects) struct ClientWrite<'a> {
-    pub(in crate::objects) gateway: &'a Gateway,
-    pub(in crate::objects) user: &'a Arc<str>,
-    pub(in crate::objects) of: BodyOf<'a>,
-    pub(in crate::objects) length: u64,
-    pub(in crate::objects) class: StorageClass,
+pub(crate) struct ClientWrite<'a> {
+    pub(crate) gateway: &'a Gateway,
+    pub(crate) user: &'a Arc<str>,
+    pub(crate) of: BodyOf<'a>,
+    pub(crate) length: u64,
+    pub(crate) class: StorageClass,
     /// The backends of a part's upload.
-    pub(in crate::objects) pinned: Option<&'a [BackendId]>,
+    pub(crate) pinned: Option<&'a [BackendId]>,
 }
 
 /// How a write handles its body.
@@ -62,11 +62,7 @@ pub(super) enum WriteMode {
 
 impl ClientWrite<'_> {
     /// Stores the body. `route` is a [draft](Route::draft), which may lack backends.
-    pub(in crate::objects) async fn store(
-        &self,
-        body: impl VerifiedBody,
-        route: Route,
-    ) -> Result<Stored, Error> {
+    pub(crate) async fn store(&self, body: impl VerifiedBody, route: Route) -> Result<Stored, Error> {
         let mode = self.choose_mode(&route).await?;
         match mode {
             WriteMode::Stream { may_wait } => {

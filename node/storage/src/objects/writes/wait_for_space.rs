@@ -205,17 +205,17 @@ impl ClientWrite<'_> {
 }
 
 /// The space that a request needs.
-pub(in crate::objects) struct WantedSpace<'a> {
-    pub(in crate::objects) gateway: &'a Gateway,
-    pub(in crate::objects) bucket: BucketId,
-    pub(in crate::objects) name: &'a BucketName,
-    pub(in crate::objects) length: u64,
-    pub(in crate::objects) class: StorageClass,
+pub(crate) struct WantedSpace<'a> {
+    pub(crate) gateway: &'a Gateway,
+    pub(crate) bucket: BucketId,
+    pub(crate) name: &'a BucketName,
+    pub(crate) length: u64,
+    pub(crate) class: StorageClass,
 }
 
 impl WantedSpace<'_> {
     /// Checks the draft of a request without a body, which demands space only to avoid a refusal.
-    pub(in crate::objects) async fn admit(&self, draft: Route) -> Result<Route, Error> {
+    pub(crate) async fn admit(&self, draft: Route) -> Result<Route, Error> {
         if draft.check().is_err() && self.gateway.parts.backends.demands.are_served() {
             return Box::pin(self.route(None)).await;
         }

@@ -12,19 +12,14 @@ use crate::objects::gateway::Gateway;
 use crate::replicas::{FailoverMemory, Route, WriteMemory};
 
 /// For a buffered body, whose reservation already covers the write.
-pub(in crate::objects) fn prepaid(
-    gateway: &Gateway,
-    taken: Arc<Taken>,
-    length: u64,
-    route: &mut Route,
-) -> WriteMemory {
+pub(crate) fn prepaid(gateway: &Gateway, taken: Arc<Taken>, length: u64, route: &mut Route) -> WriteMemory {
     route.replay_bytes = gateway.parts.writer.prepaid_replay(length);
     without_loan(taken)
 }
 
 /// For a streamed body. A copy's `source_memory` is part of the same reservation, so that copies cannot each hold one
 /// half and wait for the other.
-pub(in crate::objects) async fn reserve(
+pub(crate) async fn reserve(
     gateway: &Gateway,
     user: &Arc<str>,
     length: u64,

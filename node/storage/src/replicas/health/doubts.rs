@@ -21,7 +21,7 @@ const LONGEST_REST: Duration = Duration::from_secs(10);
 
 /// One read of a disk's identity, shared by all writes.
 #[derive(Clone, Debug)]
-pub(in crate::replicas) struct Probe {
+pub(crate) struct Probe {
     began: Instant,
     result: watch::Receiver<Option<ProbeResult>>,
 }
@@ -34,7 +34,7 @@ struct ProbeResult {
 
 impl Probe {
     /// Joins the disk's running or recent probe, or else starts one.
-    pub(in crate::replicas) fn of(disk: &Arc<AttachedBackend>) -> Self {
+    pub(crate) fn of(disk: &Arc<AttachedBackend>) -> Self {
         let mut latest = disk.latest_probe.lock();
         latest.take_if(|probe| probe.has_expired());
         latest
@@ -58,7 +58,7 @@ impl Probe {
         result.is_some_and(|result| result.expires <= Instant::now())
     }
 
-    pub(in crate::replicas) async fn passes(mut self) -> bool {
+    pub(crate) async fn passes(mut self) -> bool {
         let deadline = self.began + PATIENCE;
         if Instant::now() < deadline {
             // The disk's own receiver marks nothing as seen, so this also returns for an earlier result.
@@ -76,7 +76,7 @@ impl Backends {
     }
 
     /// The node disk, if a probe can end a doubt about it. A slow or read-only disk would pass one too.
-    pub(in crate::replicas) fn worth_probing(&self, id: BackendId) -> Option<Arc<AttachedBackend>> {
+    pub(crate) fn worth_probing(&self, id: BackendId) -> Option<Arc<AttachedBackend>> {
         self.node_disk(id)
             .filter(|disk| !disk.condition.is_stalling() && !self.condition(id).refuses_writes)
     }

@@ -6,7 +6,7 @@ use node_backend::ErrorKind;
 use tokio::time::Instant;
 
 /// The time of a larger write depends on this node's bandwidth.
-pub(in crate::replicas) const LARGEST_TIMED_WRITE: u64 = 256 * 1024;
+pub(crate) const LARGEST_TIMED_WRITE: u64 = 256 * 1024;
 /// A slow request takes longer than this, and `SLOW_FACTOR` times the usual time.
 const SLOW_AFTER: Duration = Duration::from_secs(2);
 const SLOW_FACTOR: u32 = 4;
@@ -71,7 +71,7 @@ impl ProviderHealth {
     }
 
     /// `time` ends with the response's headers, because the client sets the pace of the body.
-    pub(in crate::replicas) fn time_read(&mut self, time: Duration) {
+    pub(crate) fn time_read(&mut self, time: Duration) {
         // One download sends several gets at once, and one pause delays them all.
         let overlaps = self.reads.slow.last.is_some_and(|last| last.elapsed() < time);
         if !overlaps {
@@ -79,13 +79,13 @@ impl ProviderHealth {
         }
     }
 
-    pub(in crate::replicas) fn write_failed(&mut self, kind: &ErrorKind) {
+    pub(crate) fn write_failed(&mut self, kind: &ErrorKind) {
         if matches!(kind, ErrorKind::Denied | ErrorKind::Full) {
             self.refused.extend();
         }
     }
 
-    pub(in crate::replicas) fn forget_refusals(&mut self) {
+    pub(crate) fn forget_refusals(&mut self) {
         self.refused = Streak::default();
     }
 
@@ -103,7 +103,7 @@ impl ProviderHealth {
         is_due
     }
 
-    pub(in crate::replicas) fn is_slow(&self) -> bool {
+    pub(crate) fn is_slow(&self) -> bool {
         self.reads.slow.was_long_within(DEMOTED_FOR) || self.writes.slow.was_long_within(DEMOTED_FOR)
     }
 

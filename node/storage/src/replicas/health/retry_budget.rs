@@ -8,18 +8,18 @@ const WRITES_PER_RETRY: u32 = 5;
 const BURST: u32 = 50;
 
 #[derive(Debug, Default)]
-pub(in crate::replicas) struct RetryBudget {
+pub(crate) struct RetryBudget {
     /// Successful writes that earlier retries still have to be paid with.
     debt: AtomicU32,
 }
 
 impl RetryBudget {
-    pub(in crate::replicas) fn deposit(&self) {
+    pub(crate) fn deposit(&self) {
         self.update(|debt| debt.checked_sub(1));
     }
 
     /// Takes one retry, if there is one.
-    pub(in crate::replicas) fn withdraw(&self) -> bool {
+    pub(crate) fn withdraw(&self) -> bool {
         self.update(|debt| Some(debt + WRITES_PER_RETRY).filter(|debt| *debt <= BURST * WRITES_PER_RETRY))
     }
 

@@ -19,7 +19,7 @@ const SUSPECT_AFTER: Duration = Duration::from_millis(500);
 const ALLOWANCE_PER_BYTE: Duration = Duration::from_nanos(50);
 
 /// How often a waiting request checks for a fault.
-pub(in crate::replicas) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum DiskFault {
@@ -62,12 +62,12 @@ impl DiskCondition {
         matches!(*self.fault.lock(), Some((DiskFault::Slow | DiskFault::Hung, _)))
     }
 
-    pub(in crate::replicas) fn was_unreachable_after(&self, time: Instant) -> bool {
+    pub(crate) fn was_unreachable_after(&self, time: Instant) -> bool {
         matches!(*self.fault.lock(), Some((DiskFault::Unreachable, found)) if found > time)
     }
 
     /// Completes if a request that starts now should stop waiting for this disk.
-    pub(in crate::replicas) async fn until_slow(&self) {
+    pub(crate) async fn until_slow(&self) {
         Stall::default()
             .unless(|| self.suspect(), std::future::pending::<()>())
             .await;
@@ -79,15 +79,15 @@ impl DiskCondition {
 pub(crate) struct Stall(Duration);
 
 impl Stall {
-    pub(in crate::replicas) fn add(&mut self, waited: Duration) {
+    pub(crate) fn add(&mut self, waited: Duration) {
         self.0 += waited;
     }
 
-    pub(in crate::replicas) fn credit(&mut self, bytes: usize) {
+    pub(crate) fn credit(&mut self, bytes: usize) {
         self.0 = self.0.saturating_sub(ALLOWANCE_PER_BYTE * bytes as u32);
     }
 
-    pub(in crate::replicas) fn is_long(&self) -> bool {
+    pub(crate) fn is_long(&self) -> bool {
         self.0 >= SUSPECT_AFTER
     }
 

@@ -70,7 +70,7 @@ impl Capacity {
         self.short_at.insert(backend, raft_time::monotonic());
     }
 
-    pub(in crate::replicas) fn space(&self, backend: BackendId, used: u64) -> Option<DiskSpace> {
+    pub(crate) fn space(&self, backend: BackendId, used: u64) -> Option<DiskSpace> {
         Some(self.disks.get(&backend)?.space(used))
     }
 

@@ -86,7 +86,7 @@ impl StoragePolicy {
             .any(|listed| listed.is_local && listed.name == *name)
     }
 
-    pub(in crate::replicas) fn providers(&self) -> impl Iterator<Item = &BackendName> {
+    pub(crate) fn providers(&self) -> impl Iterator<Item = &BackendName> {
         self.backends
             .iter()
             .filter(|listed| listed.is_provider)

@@ -7,7 +7,7 @@ use raft_types::BackendName;
 use tokio::sync::watch;
 
 /// The byte limit of each backend that has a quota.
-pub(in crate::replicas) type Limits = BTreeMap<BackendName, u64>;
+pub(crate) type Limits = BTreeMap<BackendName, u64>;
 
 /// The quotas in effect on this node. Clones share the same state.
 #[derive(Debug, Clone, Default)]
@@ -37,18 +37,18 @@ impl Quotas {
     }
 
     /// The current limits of all backends.
-    pub(in crate::replicas) fn limits(&self) -> Arc<Limits> {
+    pub(crate) fn limits(&self) -> Arc<Limits> {
         Arc::clone(&self.0.borrow().limits)
     }
 
     /// The revision of the settings in use; `None` if a quota has changed since `limits` were taken.
-    pub(in crate::replicas) fn revision_stating(&self, limits: &Arc<Limits>) -> Option<u64> {
+    pub(crate) fn revision_stating(&self, limits: &Arc<Limits>) -> Option<u64> {
         let stated = self.0.borrow();
         Arc::ptr_eq(&stated.limits, limits).then_some(stated.revision)
     }
 
     /// Resolves once the settings revision differs from `revision`.
-    pub(in crate::replicas) async fn changed_from(&self, revision: u64) {
+    pub(crate) async fn changed_from(&self, revision: u64) {
         // Cannot fail, because `self` owns the sender.
         let _ = self
             .0

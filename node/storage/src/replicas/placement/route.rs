@@ -46,7 +46,7 @@ pub struct Route {
     disk_order: Option<DiskOrder>,
     replication: ReplicationSettings,
     min_spread: MinSpread,
-    pub(in crate::replicas) has_offsite_copy: bool,
+    pub(crate) has_offsite_copy: bool,
     /// Whether `max_object_size` leaves fewer backends than the replication factor.
     pub(crate) is_limited_by_size: bool,
     /// Whether a candidate is a slow disk or on a silent node.
@@ -285,12 +285,12 @@ impl Route {
     }
 
     /// Whether a spare backend may be available for failover.
-    pub(in crate::replicas) fn has_spares(&self) -> bool {
+    pub(crate) fn has_spares(&self) -> bool {
         self.active().count() > self.width()
     }
 
     /// Whether a retry by the client could use another backend.
-    pub(in crate::replicas) fn has_untried(&self, holders: &[BackendId]) -> bool {
+    pub(crate) fn has_untried(&self, holders: &[BackendId]) -> bool {
         !self.place(1, holders).is_empty()
     }
 
@@ -311,10 +311,7 @@ impl Route {
     }
 
     /// The next backend or, if none is left, a provider that may be retried, after a backoff.
-    pub(in crate::replicas) async fn next_or_retry(
-        &mut self,
-        holders: &[BackendId],
-    ) -> Option<Arc<AttachedBackend>> {
+    pub(crate) async fn next_or_retry(&mut self, holders: &[BackendId]) -> Option<Arc<AttachedBackend>> {
         if let Some(next) = self.next(holders) {
             return Some(next);
         }
@@ -334,7 +331,7 @@ impl Route {
         None
     }
 
-    pub(in crate::replicas) fn is_disk(&self, attached: &AttachedBackend) -> bool {
+    pub(crate) fn is_disk(&self, attached: &AttachedBackend) -> bool {
         self.backends
             .policy()
             .providers()
@@ -342,12 +339,12 @@ impl Route {
     }
 
     /// Whether a backend is a slow disk, or the disk of a silent node.
-    pub(in crate::replicas) fn is_avoided(&self, id: BackendId) -> bool {
+    pub(crate) fn is_avoided(&self, id: BackendId) -> bool {
         self.backends.is_avoided(id) && !self.is_cleared(id)
     }
 
     /// A spare backend that would complete a quorum which now depends on an avoided disk.
-    pub(in crate::replicas) fn spare_for_avoided(
+    pub(crate) fn spare_for_avoided(
         &mut self,
         holders: &[BackendId],
         verified: &[BackendId],
@@ -365,7 +362,7 @@ impl Route {
     }
 
     /// Notes a transient failure. Only providers are retried: a disk that fails once fails again.
-    pub(in crate::replicas) fn allow_retry(&mut self, failed: &AttachedBackend) {
+    pub(crate) fn allow_retry(&mut self, failed: &AttachedBackend) {
         if !self.is_disk(failed) {
             self.retryable.push(failed.id);
         }
@@ -379,17 +376,17 @@ impl Route {
     }
 
     /// Whether a write may be retried at some backend.
-    pub(in crate::replicas) fn has_providers(&self) -> bool {
+    pub(crate) fn has_providers(&self) -> bool {
         self.backends.policy().providers().next().is_some()
     }
 
     /// Lets the next blob of the body use the providers again at which a retry has stored this one.
-    pub(in crate::replicas) fn readmit(&mut self, holders: &[BackendId]) {
+    pub(crate) fn readmit(&mut self, holders: &[BackendId]) {
         self.excluded.retain(|id| !holders.contains(id));
     }
 
     /// Sets the stored size of the next blob, and the total of the blobs after it.
-    pub(in crate::replicas) fn announce_blob(&mut self, stored: u64, to_come: u64) {
+    pub(crate) fn announce_blob(&mut self, stored: u64, to_come: u64) {
         self.longest_put = self.longest_put.max(stored);
         self.to_come = to_come;
         self.doubt_avoided();
@@ -397,7 +394,7 @@ impl Route {
 
     /// Starts an attempt. Under a quota it also claims capacity for the remaining blobs, so that a body that does not
     /// fit is rejected before its first byte.
-    pub(in crate::replicas) async fn begin(
+    pub(crate) async fn begin(
         &mut self,
         epochs: &Arc<Epochs>,
         backend: Arc<AttachedBackend>,
@@ -423,14 +420,14 @@ impl Route {
     }
 
     /// Gives a backend nothing more of this body, except through a retry.
-    pub(in crate::replicas) fn exclude(&mut self, backend: BackendId) {
+    pub(crate) fn exclude(&mut self, backend: BackendId) {
         self.excluded.push(backend);
         self.claims.retain(|claim| claim.backend() != backend);
     }
 
     /// Whether replicas on `holders` are enough to acknowledge the write: `write_copies` of them or, unless the policy
     /// is strict, as many as are possible.
-    pub(in crate::replicas) fn accepts(&self, holders: &[BackendId]) -> bool {
+    pub(crate) fn accepts(&self, holders: &[BackendId]) -> bool {
         let has_enough = holders.len() >= self.write_copies()
             || (holders.len() >= self.fewest() && self.place(1, holders).is_empty());
         has_enough && self.is_spread(|id| holders.contains(&id))
@@ -438,11 +435,7 @@ impl Route {
 
     /// Whether the `ready` members of `holders` are enough to commit without the rest: there are `write_copies` of
     /// them, in as many zones and machines as the healthy holders allow.
-    pub(in crate::replicas) fn is_quorum(
-        &self,
-        holders: &[BackendId],
-        ready: impl Fn(BackendId) -> bool,
-    ) -> bool {
+    pub(crate) fn is_quorum(&self, holders: &[BackendId], ready: impl Fn(BackendId) -> bool) -> bool {
         let needed = self.write_copies();
         let is_awaited = |id| holders.contains(&id) && (ready(id) || !self.is_avoided(id));
         let spans = |level: Level| self.domains(level, &ready) >= needed.min(self.domains(level, is_awaited));

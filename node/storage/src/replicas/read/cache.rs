@@ -31,8 +31,8 @@ const DISK_FILES: (usize, usize) = (256, 16 << 20);
 
 /// A range of a blob's plaintext that consists of whole chunks, or of whole frames if the blob is compressed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::replicas) struct CacheKey {
-    pub(in crate::replicas) blob: BlobId,
+pub(crate) struct CacheKey {
+    pub(crate) blob: BlobId,
     pub(super) range: Range<u64>,
 }
 
@@ -51,14 +51,14 @@ pub struct ReadCache {
 }
 
 /// The bytes of an entry.
-pub(in crate::replicas) struct Cached {
-    pub(in crate::replicas) bytes: Bytes,
+pub(crate) struct Cached {
+    pub(crate) bytes: Bytes,
     /// Whether this read got them without a request to a backend.
     pub(super) is_hit: bool,
 }
 
 /// How a missing entry is to be read.
-pub(in crate::replicas) enum Fill {
+pub(crate) enum Fill {
     /// From these stored bytes or, where they are damaged, from the replicas.
     Decode(Bytes),
     /// From the replicas.
@@ -69,9 +69,9 @@ pub(in crate::replicas) enum Fill {
 }
 
 /// The result of a [`Fill`].
-pub(in crate::replicas) struct Filled {
+pub(crate) struct Filled {
     pub(super) plaintext: Vec<u8>,
-    pub(in crate::replicas) stored: Option<Vec<u8>>,
+    pub(crate) stored: Option<Vec<u8>>,
     pub(super) used_backend: bool,
 }
 
@@ -149,7 +149,7 @@ impl ReadCache {
     }
 
     /// Loads an entry with `fill`, once for all concurrent callers. `None` if that fails or there is no memory for it.
-    pub(in crate::replicas) async fn load<F: Future<Output = Option<Filled>> + Send>(
+    pub(crate) async fn load<F: Future<Output = Option<Filled>> + Send>(
         &self,
         key: &CacheKey,
         is_encrypted: bool,

@@ -17,7 +17,7 @@ pub(super) const DISK_FILE_PREFIX: &str = "foyer-storage-direct-fs-";
 const LOCK_FILE: &str = "holdfast-cache.lock";
 
 /// Creates and locks `directory`. Empties it if the size has changed, because foyer would leave surplus files behind.
-pub(in crate::replicas) fn claim(directory: &Path, size: u64) -> io::Result<File> {
+pub(crate) fn claim(directory: &Path, size: u64) -> io::Result<File> {
     fs::create_dir_all(directory).map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => io::ErrorKind::NotADirectory.into(),
         _ => error,

@@ -32,7 +32,7 @@ impl CheckedBody {
         Self::open_stored(backend, key, content.stored, content.crc).await
     }
 
-    pub(in crate::replicas) async fn open_stored(
+    pub(crate) async fn open_stored(
         backend: &dyn Backend,
         key: BackendKey,
         stored: u64,
@@ -56,12 +56,7 @@ impl CheckedBody {
     }
 
     /// Reads with one small get at a time, so that neither this node nor the disk's reads ahead.
-    pub(in crate::replicas) fn stepwise(
-        backend: Arc<dyn Backend>,
-        key: BackendKey,
-        stored: u64,
-        expected: Crc64,
-    ) -> Self {
+    pub(crate) fn stepwise(backend: Arc<dyn Backend>, key: BackendKey, stored: u64, expected: Crc64) -> Self {
         let name = Arc::clone(backend.name());
         let source = key.clone();
         let pieces = stream::iter((0..stored).step_by(STEP as usize)).then(move |offset| {

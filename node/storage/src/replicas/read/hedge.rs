@@ -36,10 +36,10 @@ impl HedgeBudget {
 
 /// A backend's recent times from a get to its response.
 #[derive(Debug, Default)]
-pub(in crate::replicas) struct ResponseTimes(Mutex<VecDeque<Duration>>);
+pub(crate) struct ResponseTimes(Mutex<VecDeque<Duration>>);
 
 impl ResponseTimes {
-    pub(in crate::replicas) fn record(&self, time: Duration) {
+    pub(crate) fn record(&self, time: Duration) {
         let mut times = self.0.lock();
         times.truncate(WINDOW - 1);
         times.push_front(time);

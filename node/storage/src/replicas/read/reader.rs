@@ -85,7 +85,7 @@ pub struct Suspicion {
 pub struct BlobReader {
     cluster: ClusterId,
     incarnations: Vec<Incarnation>,
-    pub(in crate::replicas) backends: Arc<Backends>,
+    pub(crate) backends: Arc<Backends>,
     suspicions: mpsc::Sender<Suspicion>,
     cache: Option<ReadCache>,
     /// `None` if reads are not hedged.
@@ -236,7 +236,7 @@ impl BlobReader {
         })
     }
 
-    pub(in crate::replicas) fn is_healthy(&self, replica: &Replica) -> bool {
+    pub(crate) fn is_healthy(&self, replica: &Replica) -> bool {
         replica.state == ReplicaState::Present
             && self.backends.is_usable(replica.backend)
             && !self.backends.is_avoided(replica.backend)
@@ -280,7 +280,7 @@ impl BlobReader {
     }
 
     /// Reports a suspect replica. Drops the report if the queue is full.
-    pub(in crate::replicas) fn suspect(&self, blob: BlobId, address: AttemptAddress) {
+    pub(crate) fn suspect(&self, blob: BlobId, address: AttemptAddress) {
         metrics::counter!("s3o_replicas_suspected_total").increment(1);
         let _ = self.suspicions.try_send(Suspicion { blob, address });
     }

@@ -34,12 +34,7 @@ struct UnderReplicatedBlob {
 
 impl Attempts {
     /// Takes ownership of the attempts of `blob`, and records them and the blob in `written`.
-    pub(in crate::replicas) fn enter(
-        &mut self,
-        written: &mut Written,
-        mut blob: NewBlob,
-        finished: Finished,
-    ) {
+    pub(crate) fn enter(&mut self, written: &mut Written, mut blob: NewBlob, finished: Finished) {
         let Finished {
             verified,
             failed,

@@ -10,7 +10,7 @@ use super::ticket::InFlight;
 /// Bytes claimed from an epoch's reservation. The epoch is not fenced while the claim exists. Dropping the claim
 /// releases the bytes that no attempt has taken.
 #[derive(Debug)]
-pub(in crate::replicas) struct Claim {
+pub(crate) struct Claim {
     epoch: InFlight,
     backend: BackendId,
     bytes: u64,
@@ -18,7 +18,7 @@ pub(in crate::replicas) struct Claim {
 }
 
 impl Claim {
-    pub(in crate::replicas) fn new(epoch: InFlight, backend: BackendId, bytes: u64) -> Self {
+    pub(crate) fn new(epoch: InFlight, backend: BackendId, bytes: u64) -> Self {
         Self {
             epoch,
             backend,
@@ -27,21 +27,21 @@ impl Claim {
         }
     }
 
-    pub(in crate::replicas) fn epoch(&self) -> &Arc<EpochInUse> {
+    pub(crate) fn epoch(&self) -> &Arc<EpochInUse> {
         self.epoch.epoch()
     }
 
-    pub(in crate::replicas) fn backend(&self) -> BackendId {
+    pub(crate) fn backend(&self) -> BackendId {
         self.backend
     }
 
     /// The bytes that no attempt has taken yet.
-    pub(in crate::replicas) fn left(&self) -> u64 {
+    pub(crate) fn left(&self) -> u64 {
         self.bytes
     }
 
     /// Transfers `stored` bytes to the ticket of an attempt.
-    pub(in crate::replicas) fn take(&mut self, stored: u64) {
+    pub(crate) fn take(&mut self, stored: u64) {
         self.bytes -= stored;
         self.has_begun = true;
     }
@@ -52,7 +52,7 @@ impl Claim {
     }
 
     /// Releases the remaining bytes.
-    pub(in crate::replicas) fn release(&mut self) {
+    pub(crate) fn release(&mut self) {
         let left = std::mem::take(&mut self.bytes);
         if left > 0 {
             self.epoch().unclaim(self.backend, left);

@@ -42,10 +42,10 @@ impl BeginError {
 /// An attempt that has a key but has sent no data yet.
 #[derive(Debug)]
 pub(crate) struct Destination {
-    pub(in crate::replicas) attempt: BlobAttempt,
-    pub(in crate::replicas) backend: Arc<AttachedBackend>,
+    pub(crate) attempt: BlobAttempt,
+    pub(crate) backend: Arc<AttachedBackend>,
     ticket: Ticket,
-    pub(in crate::replicas) key: BackendKey,
+    pub(crate) key: BackendKey,
 }
 
 /// A verified replica that no row references yet. Dropping it discards the attempt.
@@ -83,7 +83,7 @@ impl Destination {
     }
 
     /// Creates the attempt for `ticket`.
-    pub(in crate::replicas) fn of(
+    pub(crate) fn of(
         backend: Arc<AttachedBackend>,
         ticket: Ticket,
         physical: &PhysicalKey,

@@ -226,7 +226,7 @@ impl EpochInUse {
         }
     }
 
-    pub(in crate::replicas) fn session(&self) -> SessionId {
+    pub(crate) fn session(&self) -> SessionId {
         self.session
     }
 
@@ -333,7 +333,7 @@ impl Epochs {
     }
 
     /// Claims capacity on a backend for one or more attempts.
-    pub(in crate::replicas) async fn claim(
+    pub(crate) async fn claim(
         self: &Arc<Self>,
         backend: BackendId,
         bytes: u64,
@@ -367,7 +367,7 @@ impl Epochs {
     }
 
     /// Starts an attempt within `claim`. `stored` must not exceed the claim's remaining bytes.
-    pub(in crate::replicas) async fn begin_within(
+    pub(crate) async fn begin_within(
         self: &Arc<Self>,
         claim: &mut Claim,
         blob: BlobId,

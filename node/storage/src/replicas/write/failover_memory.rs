@@ -27,7 +27,7 @@ impl FailoverMemory {
 
     /// Returns whether the buffers of a put to `provider` are reserved. The wait is bounded, so writes that hold their
     /// floors cannot deadlock.
-    pub(in crate::replicas) async fn reserve(&self, provider: BackendId) -> bool {
+    pub(crate) async fn reserve(&self, provider: BackendId) -> bool {
         if self.grants.lock().contains_key(&provider) {
             return true;
         }

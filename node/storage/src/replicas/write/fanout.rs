@@ -55,7 +55,7 @@ use crate::telemetry::copies;
 
 /// How long a backend that is not needed for the acknowledgement may delay the others. Longer than typical provider
 /// latency spikes, because leaving a replica to repair costs egress.
-pub(in crate::replicas) const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Allowance restored per byte accepted: a backend that sustains 1 MB/s is never dropped.
 const PATIENCE_PER_BYTE: Duration = Duration::from_micros(1);
@@ -116,9 +116,9 @@ enum PieceIntake {
 
 /// The state of a blob's attempts when the write quorum was reached.
 #[derive(Debug, Default)]
-pub(in crate::replicas) struct Finished {
-    pub(in crate::replicas) verified: Vec<VerifiedReplica>,
-    pub(in crate::replicas) failed: Vec<FailedReplica>,
+pub(crate) struct Finished {
+    pub(crate) verified: Vec<VerifiedReplica>,
+    pub(crate) failed: Vec<FailedReplica>,
     /// Puts that have received every byte and are waiting for the backend's response.
     pub(super) running: Vec<PutTask>,
 }

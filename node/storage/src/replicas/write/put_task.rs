@@ -16,7 +16,7 @@ use super::loan::WriteMemory;
 use crate::replicas::attached::AttachedBackend;
 
 /// The result of a put. `None` if the task panicked, which the panic hook logs, or the process is shutting down.
-pub(in crate::replicas) type Ended = Option<Result<VerifiedReplica, FailedReplica>>;
+pub(crate) type Ended = Option<Result<VerifiedReplica, FailedReplica>>;
 
 /// The task of one put. It holds the attempt's ticket, so an abandoned put continues until the backend responds or
 /// times out, and only then is the attempt discarded. If it were discarded earlier, its data could arrive after the

@@ -54,7 +54,7 @@ pub enum ReserveError {
 
 /// When to release unclaimed bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::replicas) enum Trim {
+pub(crate) enum Trim {
     /// Only if another epoch has recalled them, or if the row shows them as claimed, which would prevent a recall.
     IfWanted,
     /// Unconditionally, because the epoch accepts no more claims.

@@ -10,7 +10,7 @@ use super::epoch::EpochInUse;
 
 /// Capacity of the queue of attempts to discard. On overflow, attempts are left to the sweep of their epoch. A node
 /// drops that many uploads at once only when it has lost a backend or its clients.
-pub(in crate::replicas) const DISCARD_QUEUE: usize = 16_384;
+pub(crate) const DISCARD_QUEUE: usize = 16_384;
 
 /// One attempt in progress.
 ///
@@ -33,7 +33,7 @@ pub struct Discarded {
 
 /// A guard that counts as one in-flight attempt of its epoch.
 #[derive(Debug)]
-pub(in crate::replicas) struct InFlight(Arc<EpochInUse>);
+pub(crate) struct InFlight(Arc<EpochInUse>);
 
 /// The queue that receives the attempts of dropped tickets.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ impl Discards {
 }
 
 impl Ticket {
-    pub(in crate::replicas) fn new(
+    pub(crate) fn new(
         blob: BlobId,
         address: AttemptAddress,
         stored: u64,
@@ -144,12 +144,12 @@ impl Drop for Ticket {
 }
 
 impl InFlight {
-    pub(in crate::replicas) fn of(epoch: Arc<EpochInUse>) -> Self {
+    pub(crate) fn of(epoch: Arc<EpochInUse>) -> Self {
         epoch.begin_attempt();
         Self(epoch)
     }
 
-    pub(in crate::replicas) fn epoch(&self) -> &Arc<EpochInUse> {
+    pub(crate) fn epoch(&self) -> &Arc<EpochInUse> {
         &self.0
     }
 }

@@ -40,7 +40,7 @@ const RECEIVED: u64 = 128 * 1024;
 
 /// Size of a streamed blob's replay buffer for failover, in addition to what a put buffers before it sends anything.
 /// Large enough to cover a refused connection or a rejected request.
-pub(in crate::replicas) const REPLAY: u64 = 1024 * 1024;
+pub(crate) const REPLAY: u64 = 1024 * 1024;
 
 /// The longest streamed body that is kept whole for a retry. Covers the default part sizes of common clients.
 const FULL_REPLAY: u64 = 16 << 20;

@@ -37,7 +37,7 @@ pub type DialWorker = Box<dyn Fn(NodeName) -> BoxFuture<'static, io::Result<Peer
 /// Connection pool and backoff for the nodes that copy, verify and encode replicas for this one.
 pub struct RemoteWorkers {
     dial: DialWorker,
-    pub(in crate::jobs) timeout: Duration,
+    pub(crate) timeout: Duration,
     nodes: Mutex<BTreeMap<NodeName, WorkerState>>,
 }
 
@@ -60,7 +60,7 @@ impl RemoteWorkers {
     }
 
     /// The owner of the first node disk among `involved`, or `None` if this node should do the work.
-    pub(in crate::jobs) fn select(&self, backends: &Backends, involved: &[BackendId]) -> Option<NodeName> {
+    pub(crate) fn select(&self, backends: &Backends, involved: &[BackendId]) -> Option<NodeName> {
         let policy = backends.policy();
         let mut owner = None;
         for backend in involved {
@@ -146,7 +146,7 @@ impl fmt::Debug for RemoteWorkers {
 }
 
 /// Whether the node that owns the replica's disk has read it in full and found it sound. `false` proves nothing.
-pub(in crate::jobs) async fn verify_on_owner(
+pub(crate) async fn verify_on_owner(
     shared: &Shared,
     blob: BlobId,
     content: &BlobContent,
@@ -164,7 +164,7 @@ pub(in crate::jobs) async fn verify_on_owner(
 
 impl Transfer<'_> {
     /// See [`verify_on_owner`].
-    pub(in crate::jobs::repair) async fn verify_on_owner(&self, address: AttemptAddress) -> bool {
+    pub(crate) async fn verify_on_owner(&self, address: AttemptAddress) -> bool {
         let shared = self.shared;
         let Some(node) = shared.workers.select(&shared.backends, &[address.backend]) else {
             return false;
@@ -177,7 +177,7 @@ impl Transfer<'_> {
     /// Has `node` copy `source` to `target`, or verify it if there is no target. Releases `permit` before the commit.
     ///
     /// Returns the added or verified replica. After `None`, a replica may still have been added, or be added later.
-    pub(in crate::jobs::repair) async fn delegate(
+    pub(crate) async fn delegate(
         &self,
         node: &NodeName,
         source: AttemptAddress,
@@ -199,7 +199,7 @@ impl Transfer<'_> {
 
     /// Spreads blobs over the owners of the disks involved, or over all running nodes if there is no such disk.
     /// `None` if this node should do the work.
-    pub(in crate::jobs::repair) fn select_coder(&self, work: &CodingWork) -> Result<Option<NodeName>, Fault> {
+    pub(crate) fn select_coder(&self, work: &CodingWork) -> Result<Option<NodeName>, Fault> {
         let shared = self.shared;
         let policy = shared.backends.policy();
         let mut nodes = BTreeSet::new();
@@ -219,7 +219,7 @@ impl Transfer<'_> {
     }
 
     /// Like [`delegate`](Self::delegate), for erasure coding. Returns the added shards.
-    pub(in crate::jobs::repair) async fn delegate_coding(
+    pub(crate) async fn delegate_coding(
         &self,
         node: &NodeName,
         work: &CodingWork,

@@ -17,7 +17,7 @@ use crate::jobs::repair::transfer::{CopyError, Transfer};
 use crate::jobs::{JobError, Shared};
 
 /// An encoding, a reconstruction or a trial decode.
-pub(in crate::jobs::repair) struct CodingWork {
+pub(crate) struct CodingWork {
     /// Whole replicas, of which one is read, or k shards.
     sources: Vec<Replica>,
     coding: Coding,
@@ -29,10 +29,7 @@ pub(in crate::jobs::repair) struct CodingWork {
 
 impl CodingWork {
     /// `None` for an action that workers do not run.
-    pub(in crate::jobs::repair) fn of(
-        action: &Action,
-        siblings_of: impl FnOnce(&[Replica]) -> Vec<Replica>,
-    ) -> Option<Self> {
+    pub(crate) fn of(action: &Action, siblings_of: impl FnOnce(&[Replica]) -> Vec<Replica>) -> Option<Self> {
         match action {
             Action::Encode {
                 sources,

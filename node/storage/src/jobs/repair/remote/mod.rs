@@ -8,8 +8,8 @@ mod coding;
 mod server;
 mod wire;
 
-pub(in crate::jobs) use client::verify_on_owner;
+pub(crate) use client::verify_on_owner;
 pub use client::{DialWorker, RemoteWorkers};
 pub(super) use coding::CodingWork;
 pub(super) use server::LeaderLink;
-pub(in crate::jobs) use server::serve_leaders;
+pub(crate) use server::serve_leaders;

@@ -25,7 +25,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(120);
 const REPORT_BYTES: u64 = 1 << 20;
 
 /// Serves connections until the node stops, then aborts their work.
-pub(in crate::jobs) async fn serve_leaders(
+pub(crate) async fn serve_leaders(
     shared: Shared,
     mut incoming: mpsc::Receiver<PeerStream>,
     mut stopped: watch::Receiver<bool>,
@@ -131,7 +131,7 @@ async fn copy_or_verify(
 }
 
 /// A worker's connection to the leader.
-pub(in crate::jobs::repair) struct LeaderLink {
+pub(crate) struct LeaderLink {
     connection: Mutex<Connection>,
     /// Bytes read since the last report.
     unreported: AtomicU64,
@@ -139,7 +139,7 @@ pub(in crate::jobs::repair) struct LeaderLink {
 
 impl LeaderLink {
     /// Waits until the leader's pace allows `bytes` more.
-    pub(in crate::jobs::repair) async fn admit(&self, bytes: u64) -> io::Result<()> {
+    pub(crate) async fn admit(&self, bytes: u64) -> io::Result<()> {
         let earlier = self.unreported.fetch_add(bytes, Ordering::Relaxed);
         if earlier + bytes < REPORT_BYTES {
             return Ok(());

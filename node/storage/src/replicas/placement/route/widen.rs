@@ -11,7 +11,7 @@ use crate::replicas::health::doubts::Probe;
 impl Route {
     /// If the write would reach fewer than `write_copies` machines, probes the doubted disks of the other machines, and
     /// treats those that pass as healthy.
-    pub(in crate::replicas) async fn widen(&mut self, holders: &[BackendId]) {
+    pub(crate) async fn widen(&mut self, holders: &[BackendId]) {
         if self.write_copies() > 1 && self.active().any(|candidate| self.may_probe(candidate, holders)) {
             // Box this rare path to keep the future of every write small.
             Box::pin(self.probe_doubted(holders)).await;
@@ -19,7 +19,7 @@ impl Route {
     }
 
     /// Whether `holders` are on too few machines, and the next replica would go to another one.
-    pub(in crate::replicas) fn can_widen(&self, holders: &[BackendId]) -> bool {
+    pub(crate) fn can_widen(&self, holders: &[BackendId]) -> bool {
         self.machines(holders) < self.write_copies()
             && self
                 .place(1, holders)

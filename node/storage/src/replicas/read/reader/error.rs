@@ -54,7 +54,7 @@ pub(crate) enum ReplicaError {
 
 impl ReplicaError {
     /// Whether it suggests that the replica is missing or corrupt.
-    pub(in crate::replicas) fn is_evidence(&self) -> bool {
+    pub(crate) fn is_evidence(&self) -> bool {
         match self {
             Self::Backend(error) => error.class() == Class::Suspect,
             Self::Damaged(_) => true,

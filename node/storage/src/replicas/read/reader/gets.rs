@@ -49,12 +49,7 @@ impl BlobReader {
     /// Completes when a get that is sent to `attached` now should be hedged with a get of `bytes` from each of
     /// `others`. Hedges never spend the last quarter of a monthly budget. A disk that is found slow is hedged
     /// regardless of budgets.
-    pub(in crate::replicas) async fn until_late(
-        &self,
-        attached: &AttachedBackend,
-        others: &[BackendId],
-        bytes: u64,
-    ) {
+    pub(crate) async fn until_late(&self, attached: &AttachedBackend, others: &[BackendId], bytes: u64) {
         let Some(budget) = &self.hedges else {
             return attached.condition.until_slow().await;
         };
