@@ -19,7 +19,7 @@ use node_storage::jobs::{JobParts, JobTimes, LocalNodeStatus};
 use node_storage::keys::{BucketKeys, MasterKeys};
 use node_storage::metadata::Metadata;
 use node_storage::objects::{Access, Gateway, GatewayParts, Granted, ObjectLimits};
-use node_storage::replicas::{BlobReader, BlobWriter, Discards, EpochLimits, Epochs, ReadCache};
+use node_storage::replicas::{BlobReader, BlobWriter, DiscardQueue, EpochLimits, Epochs, ReadCache};
 use raft_machine::queries;
 use raft_types::Incarnation;
 
@@ -73,7 +73,7 @@ impl Context<'_> {
         backend_access: &BackendAccess,
     ) -> Result<(DataPath, JobParts), AssembleError> {
         let reserve = backend_access.disks.reserve();
-        let mut discards = Discards::new();
+        let mut discards = DiscardQueue::new();
         let discarded = discards
             .take_receiver()
             .ok_or("the queue of discarded attempts has two readers")?;

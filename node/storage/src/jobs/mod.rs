@@ -65,7 +65,7 @@ use scheduling::stuck::Stuck;
 use crate::keys::{BucketKeys, KeysError};
 use crate::metadata::Metadata;
 use crate::objects::Gateway;
-use crate::replicas::{Backends, BlobReader, Discarded, Epochs, Suspicion};
+use crate::replicas::{Backends, BlobReader, DiscardedAttempt, Epochs, SuspectReport};
 
 /// Shutdown timeout for a job's current step. A job that hangs, or waits for a majority that is also stopping, is
 /// aborted; its work is repeated after the next start.
@@ -134,8 +134,8 @@ pub struct JobParts {
     pub local_status: Arc<LocalNodeStatus>,
     pub cluster: ClusterId,
     pub incarnation: Incarnation,
-    pub discards: mpsc::Receiver<Discarded>,
-    pub suspicions: mpsc::Receiver<Suspicion>,
+    pub discards: mpsc::Receiver<DiscardedAttempt>,
+    pub suspicions: mpsc::Receiver<SuspectReport>,
     pub times: JobTimes,
 }
 
@@ -253,7 +253,13 @@ struct Shared {
 
 impl Shared {
     /// Splits the parts into what all jobs share and the queues that belong to one job each.
-    fn new(parts: JobParts) -> (Self, mpsc::Receiver<Discarded>, mpsc::Receiver<Suspicion>) {
+    fn new(
+        parts: JobParts,
+    ) -> (
+        Self,
+        mpsc::Receiver<DiscardedAttempt>,
+        mpsc::Receiver<SuspectReport>,
+    ) {
         let shared = Self {
             gateway: parts.gateway,
             metadata: parts.metadata,
@@ -344,9 +350,9 @@ impl Jobs {
         jobs.add(|_| encryption::named_keys::DestroyKeys::default());
         jobs.add(|_| encryption::keep_keyring::KeepKeyring);
         jobs.add(|_| lifecycle::Lifecycle::default());
-        jobs.add(|with| repair::Rebalance::new(&with.shared, &with.claims, &with.stopped));
-        jobs.add(|with| repair::Repair::new(&with.shared, &with.claims, &with.stopped));
-        jobs.add(|with| repair::Walk::new(&with.shared, &with.claims, &with.stopped));
+        jobs.add(|with| repair::RebalanceJob::new(&with.shared, &with.claims, &with.stopped));
+        jobs.add(|with| repair::RepairJob::new(&with.shared, &with.claims, &with.stopped));
+        jobs.add(|with| repair::ReplicateJob::new(&with.shared, &with.claims, &with.stopped));
         jobs.add(|_| replicate_buckets::ReplicateBuckets::default());
         jobs.add(|_| reporting::report_usage::ReportUsage {
             clients_flushed: raft_time::monotonic(),

@@ -20,7 +20,7 @@ use super::incarnations::{self, Spared};
 use super::keyring_name::KeyringName;
 use super::make::{BucketKeys, KeysError};
 use super::{delta, holders, keyring_object};
-use crate::replicas::{AttachedBackend, Stall};
+use crate::replicas::{AttachedBackend, StallTimer};
 
 /// How long the next copy of a keyring is waited for once one is verified. The first writes of all buckets wait
 /// meanwhile, and the leader makes up for a copy that was left out.
@@ -312,7 +312,7 @@ async fn write_copies(
         } else {
             let are_slow = || pending.iter().all(|attached| attached.condition.suspect());
             let next = timeout(STRAGGLER_WAIT, writing.next());
-            Stall::default()
+            StallTimer::default()
                 .unless(are_slow, next)
                 .await
                 .and_then(Result::ok)

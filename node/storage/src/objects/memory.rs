@@ -10,7 +10,7 @@ use node_backend::{BodyMemory, Taken};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::replicas::{Loan, MemoryShare};
+use crate::replicas::{MemoryLoan, MemoryShare};
 
 /// How long a request waits for memory before it gets SlowDown: long enough for a burst of short requests to finish,
 /// short enough not to keep a client waiting in vain.
@@ -133,8 +133,8 @@ fn share_of(all: u64) -> u64 {
 
 impl UserBudget {
     /// A loan of `bytes` for a body that has its floor.
-    pub(super) fn loan(&self, bytes: u64) -> Loan {
-        Loan::new(self.loans.clone(), self.share.memory.clone(), bytes)
+    pub(super) fn loan(&self, bytes: u64) -> MemoryLoan {
+        MemoryLoan::new(self.loans.clone(), self.share.memory.clone(), bytes)
     }
 
     /// Takes `bytes` only if half of this share stays free.

@@ -23,7 +23,7 @@ use super::health::retry_budget::RetryBudget;
 use super::health::slowness::DiskCondition;
 use super::markers::{Marker, MarkerGuard};
 use super::placement::capacity::Capacity;
-use super::placement::demand::Demands;
+use super::placement::demand::DemandRegistry;
 use super::placement::policy::StoragePolicy;
 use super::placement::quotas::Quotas;
 use super::read::hedge::ResponseTimes;
@@ -224,7 +224,7 @@ pub struct Backends {
     pub(super) routes_drawn: std::sync::atomic::AtomicU64,
     quotas: Quotas,
     pub(crate) capacity: ArcSwap<Capacity>,
-    pub(crate) demands: Demands,
+    pub(crate) demands: DemandRegistry,
     pub(super) connections: ConnectionShares,
     /// The disks of silent nodes, and when this node learned of the silence.
     pub(super) silent_since: ArcSwap<BTreeMap<BackendId, Instant>>,

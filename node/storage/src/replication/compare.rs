@@ -6,14 +6,14 @@ use raft_types::records::VersionName;
 use raft_types::replication::{MAX_MARKS, Mark, Progress, ReplicationChange, Revisions, Role};
 
 use super::failure::{Failure, SUPERSEDED};
-use super::listing::{Histories, Local, Remote, Walk};
+use super::listing::{Histories, LocalVersion, PairedListing, RemoteVersion};
 use super::plain::retention_change;
 use super::{Error, Link};
 use crate::objects::export;
 
 impl Link {
     pub(crate) async fn compare(&self) -> Result<(), Error> {
-        let mut walk = Walk::new(self, None);
+        let mut walk = PairedListing::new(self, None);
         let mut marks = Vec::new();
         while let Some(key) = walk.next_key().await? {
             self.add_marks(&key, &mut marks);
@@ -67,7 +67,7 @@ impl Link {
 
     /// Whether to send an entry that the peer has deleted. A restore can bring back a marker whose removal the standby
     /// has followed. Only a primary sends it again: a standby would hide what the other site's clients have undeleted.
-    fn resends_deleted(&self, key: &Histories, local: &Local) -> bool {
+    fn resends_deleted(&self, key: &Histories, local: &LocalVersion) -> bool {
         let is_marker = local.listed.replica.etag.is_none();
         let is_restored = local.listed.version.incarnation < self.goal.incarnation.counter;
         let is_primary = self.site.role == Some(Role::Primary);
@@ -75,7 +75,7 @@ impl Link {
     }
 
     /// `Missing` comes first because it alone clears an outdated remote id.
-    fn when_absent(&self, local: &Local, is_superseded: bool) -> Vec<Progress> {
+    fn when_absent(&self, local: &LocalVersion, is_superseded: bool) -> Vec<Progress> {
         let was_sent = local.tracked.remote.is_some();
         let is_queued = local.pending.as_ref().is_some_and(|row| row.failure.is_none());
         match (local.is_selected, is_superseded) {
@@ -91,14 +91,19 @@ impl Link {
 }
 
 /// Records the id that a received version had at the peer. Without one, a change of attributes would upload it again.
-fn when_deleted(local: &Local) -> Option<Progress> {
+fn when_deleted(local: &LocalVersion) -> Option<Progress> {
     let tracked = &local.tracked;
     let is_queued_by_repair = local.pending.is_some() && tracked.revisions == Revisions::default();
     (tracked.remote.is_none() && !is_queued_by_repair)
         .then(|| Progress::Sent(VersionName::Id(tracked.origin.position()).to_string()))
 }
 
-fn when_present(link: &Link, local: &Local, replica: &Remote, now: MillisUtc) -> Option<Progress> {
+fn when_present(
+    link: &Link,
+    local: &LocalVersion,
+    replica: &RemoteVersion,
+    now: MillisUtc,
+) -> Option<Progress> {
     let is_repairing = link.site.is_repairing;
     let is_outdated = match &replica.listed {
         // A replica that was matched by content takes our origin, or it could outrank later versions.
@@ -117,7 +122,7 @@ fn when_present(link: &Link, local: &Local, replica: &Remote, now: MillisUtc) ->
     (!is_recorded).then(|| Progress::Sent(replica.id.clone()))
 }
 
-impl Local {
+impl LocalVersion {
     pub(super) fn mark(&self, progress: Progress) -> Mark {
         Mark {
             key: self.listed.key.clone(),

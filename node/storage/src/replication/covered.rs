@@ -7,8 +7,8 @@ use raft_types::pair::removals::{QueueEdit, QueueEdits, Removal};
 use raft_types::records::VersionName;
 use raft_types::replication::{Progress, TrackedRecord};
 
-use super::listing::{Local, Remote, Walk};
-use super::send::Item;
+use super::listing::{LocalVersion, PairedListing, RemoteVersion};
+use super::send::OutgoingVersion;
 use super::{Discard, Error, Link};
 
 impl Link {
@@ -27,7 +27,7 @@ impl Link {
     }
 
     /// Queues the removal of a version that was deleted while it was sent, because the first may have overtaken it.
-    pub(super) async fn repeat_removal(&self, item: &Item) -> Result<(), Error> {
+    pub(super) async fn repeat_removal(&self, item: &OutgoingVersion) -> Result<(), Error> {
         let view = self.gateway.parts.metadata.local();
         let version = item.entry.version();
         // A newer null version will replace it.
@@ -51,7 +51,7 @@ impl Link {
     }
 
     /// Lets the bucket's removals overtake this version, because they may free the space for it.
-    pub(super) async fn record_full_standby(&self, item: &Item) -> Result<(), Error> {
+    pub(super) async fn record_full_standby(&self, item: &OutgoingVersion) -> Result<(), Error> {
         let view = self.gateway.parts.metadata.local();
         let mut order = pair::removal_order(&view, self.bucket)?;
         order.refused = order.refused.or(Some(item.entry.version()));
@@ -66,7 +66,7 @@ impl Link {
     /// Queues the versions that the peer lacks, or moves them into history. Fails at the end if locks have kept some.
     pub async fn resolve_extras(&self, keeps: bool) -> Result<(), Error> {
         let mut discard = Discard::new(&self.gateway, self.bucket, self.period())?;
-        let mut walk = Walk::new(self, None);
+        let mut walk = PairedListing::new(self, None);
         walk.examines = !keeps;
         while let Some(key) = walk.next_key().await? {
             if let Some(problem) = &key.problem {
@@ -85,7 +85,7 @@ impl Link {
 
     /// How many versions a discard would take, and the key of the first. `None` if there are none.
     pub async fn count_extras(&self) -> Result<Option<(u64, ObjectKey)>, Error> {
-        let mut walk = Walk::new(self, None);
+        let mut walk = PairedListing::new(self, None);
         walk.examines = true;
         let mut count = 0;
         let mut first = None;
@@ -103,7 +103,7 @@ impl Link {
 
 /// Whether this standby has changed the tags or ACL of a version that the primary can send again. Attributes only move
 /// to later revisions, so the change can be undone only with the whole version.
-fn has_own_tags(local: &Local, remote: &Remote) -> bool {
+fn has_own_tags(local: &LocalVersion, remote: &RemoteVersion) -> bool {
     let (Some(there), None) = (&remote.listed, remote.finding) else {
         return false;
     };

@@ -24,7 +24,7 @@ pub(super) fn content_of(listed: &ListedVersion) -> Content {
 }
 
 /// A version in this cluster.
-pub(super) struct Local {
+pub(super) struct LocalVersion {
     pub(super) listed: ListedVersion,
     pub(super) tracked: TrackedRecord,
     pub(super) pending: Option<PendingRecord>,
@@ -32,7 +32,7 @@ pub(super) struct Local {
 }
 
 /// A version at the destination.
-pub(super) struct Remote {
+pub(super) struct RemoteVersion {
     pub(super) id: String,
     pub(super) content: Content,
     pub(super) modified: MillisUtc,
@@ -41,7 +41,7 @@ pub(super) struct Remote {
     pub(super) finding: Option<Kind>,
 }
 
-impl From<Version> for Remote {
+impl From<Version> for RemoteVersion {
     fn from(version: Version) -> Self {
         Self {
             id: version.id.unwrap_or_else(|| VersionName::Null.to_string()),
@@ -53,7 +53,7 @@ impl From<Version> for Remote {
     }
 }
 
-impl From<ListedVersion> for Remote {
+impl From<ListedVersion> for RemoteVersion {
     fn from(listed: ListedVersion) -> Self {
         Self {
             id: VersionName::of(listed.version, listed.is_null).to_string(),
@@ -68,8 +68,8 @@ impl From<ListedVersion> for Remote {
 /// The versions of one key on each side, oldest first.
 pub(super) struct Histories {
     pub(super) key: ObjectKey,
-    pub(super) here: Vec<Local>,
-    pub(super) there: Vec<Remote>,
+    pub(super) here: Vec<LocalVersion>,
+    pub(super) there: Vec<RemoteVersion>,
     /// Why the lists are incomplete.
     pub(super) problem: Option<String>,
 }
@@ -102,12 +102,12 @@ impl<T> Side<T> {
     }
 }
 
-pub(super) struct Walk<'a> {
+pub(super) struct PairedListing<'a> {
     link: &'a Link,
     /// Older than every remote page, so a version that it shows as sent must be listed.
     pub(super) view: View,
-    here: Side<Local>,
-    there: Side<(String, Remote)>,
+    here: Side<LocalVersion>,
+    there: Side<(String, RemoteVersion)>,
     /// Whether a plain destination has listed all keys in order so far. Some stores have another order.
     is_sorted: bool,
     last_listed: String,
@@ -117,7 +117,7 @@ pub(super) struct Walk<'a> {
     pub(super) found: Verification,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> PairedListing<'a> {
     pub(super) fn new(link: &'a Link, after: Option<ObjectKey>) -> Self {
         Self {
             link,
@@ -161,7 +161,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Reads the destination up to `key`, or to its end, and returns that key's versions.
-    pub(super) async fn take_there(&mut self, key: Option<&ObjectKey>) -> Result<Vec<Remote>, Error> {
+    pub(super) async fn take_there(&mut self, key: Option<&ObjectKey>) -> Result<Vec<RemoteVersion>, Error> {
         let mut versions = Vec::new();
         loop {
             while self.there.needs_page() {
@@ -222,7 +222,7 @@ impl<'a> Walk<'a> {
             for listed in page.versions {
                 let key = listed.key.as_str().to_owned();
                 let finding = findings.iter().find(|one| one.version == listed.version);
-                let mut remote = Remote::from(listed);
+                let mut remote = RemoteVersion::from(listed);
                 remote.finding = finding.map(|one| one.kind);
                 versions.push((key, remote));
             }
@@ -235,7 +235,7 @@ impl<'a> Walk<'a> {
             for history in page.entries {
                 self.is_sorted &= self.last_listed < history.key;
                 for version in history.versions.into_iter().rev() {
-                    versions.push((history.key.clone(), Remote::from(version)));
+                    versions.push((history.key.clone(), RemoteVersion::from(version)));
                 }
                 self.last_listed = history.key;
             }
@@ -266,7 +266,7 @@ impl Link {
         &self,
         view: &View,
         after: Option<&ListPosition>,
-    ) -> Result<(Vec<Local>, Option<ListPosition>), Fault> {
+    ) -> Result<(Vec<LocalVersion>, Option<ListPosition>), Fault> {
         let page = replication::list(view, self.bucket, after)?;
         let mut versions = Vec::new();
         for listed in page.versions {
@@ -277,7 +277,7 @@ impl Link {
             let is_existing = listed.version < self.since && pending.is_none();
             let is_selected =
                 entry.is_some_and(|entry| self.rule_for(&listed.key, &entry, is_existing).is_some());
-            versions.push(Local {
+            versions.push(LocalVersion {
                 listed,
                 tracked,
                 pending,
@@ -288,7 +288,7 @@ impl Link {
     }
 
     /// The versions of one key at a plain destination, oldest first.
-    pub(super) async fn history(&self, key: &str) -> Result<Vec<Remote>, Error> {
+    pub(super) async fn history(&self, key: &str) -> Result<Vec<RemoteVersion>, Error> {
         let query = ScanQuery::new(key, "", 100);
         let page = match retried(|| self.store.scan_versions(&query)).await {
             // MinIO refuses to list a key that it cannot store.
@@ -304,7 +304,7 @@ impl Link {
         let histories = page.entries.into_iter().filter(|history| history.key == key);
         Ok(histories
             .flat_map(|history| history.versions)
-            .map(Remote::from)
+            .map(RemoteVersion::from)
             .collect())
     }
 }

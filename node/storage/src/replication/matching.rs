@@ -3,12 +3,12 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use super::Link;
-use super::listing::{Content, Histories, Local, Remote, content_of, written_at};
+use super::listing::{Content, Histories, LocalVersion, RemoteVersion, content_of, written_at};
 use super::plain::is_folder;
 
 impl Link {
     /// The replica of each local version: by origin or recorded id, and else by content, because a rebuild loses both.
-    pub(super) fn replicas<'a>(&self, key: &'a Histories) -> Vec<Option<&'a Remote>> {
+    pub(super) fn replicas<'a>(&self, key: &'a Histories) -> Vec<Option<&'a RemoteVersion>> {
         let mut by_origin = HashMap::new();
         let mut by_id = HashMap::new();
         for remote in &key.there {
@@ -36,7 +36,7 @@ impl Link {
             .flatten()
             .map(|remote| remote.id.as_str())
             .collect();
-        let mut free: HashMap<Content, VecDeque<&Remote>> = HashMap::new();
+        let mut free: HashMap<Content, VecDeque<&RemoteVersion>> = HashMap::new();
         for remote in key
             .there
             .iter()
@@ -57,7 +57,12 @@ impl Link {
     }
 
     /// Whether a plain destination may lack a version. MinIO stores no marker that hides nothing, and no old folders.
-    pub(super) fn may_lack(&self, key: &Histories, replicas: &[Option<&Remote>], index: usize) -> bool {
+    pub(super) fn may_lack(
+        &self,
+        key: &Histories,
+        replicas: &[Option<&RemoteVersion>],
+        index: usize,
+    ) -> bool {
         if self.peer.is_some() {
             return false;
         }
@@ -77,7 +82,7 @@ impl Link {
     }
 
     /// Whether this instance of the peer wrote or stored the version. If it lacks it now, it has deleted it.
-    pub(super) fn peer_has_had(&self, local: &Local) -> bool {
+    pub(super) fn peer_has_had(&self, local: &LocalVersion) -> bool {
         let Some(first) = self.peer.as_ref().map(|peer| peer.first) else {
             return false;
         };
@@ -90,7 +95,7 @@ impl Link {
     }
 
     /// From which date equal content counts as a replica. The same bytes, written again, are a new version.
-    fn earliest_replica(&self, local: &Local) -> Option<u64> {
+    fn earliest_replica(&self, local: &LocalVersion) -> Option<u64> {
         if self.peer_has_had(local) {
             return None;
         }

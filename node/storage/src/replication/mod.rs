@@ -29,7 +29,7 @@ pub(crate) use failure::Failure;
 pub use failure::is_retried;
 pub use hold::BucketHold;
 pub use link::Link;
-pub(crate) use send::Slots;
+pub(crate) use send::UploadSlots;
 pub use status::{Status, status};
 pub use unqueue::unqueue_commands;
 pub use verify::{Difference, Verification};

@@ -14,8 +14,8 @@ use raft_types::replication::{MAX_AHEAD, MAX_TEXT, Progress};
 use raft_types::{BackendName, BucketId, MillisUtc, ObjectKey, VersionId, reserved};
 
 use super::failure::{BEHIND, RENAMED, SUPERSEDED, may_overtake};
-use super::listing::Remote;
-use super::send::{Item, new_version};
+use super::listing::RemoteVersion;
+use super::send::{OutgoingVersion, new_version};
 use super::{Error, Link, Scope};
 use crate::objects::{export, state_fault};
 
@@ -30,7 +30,11 @@ pub(super) fn is_folder(key: &ObjectKey, size: u64) -> bool {
 }
 
 impl Link {
-    pub(super) async fn send_to_plain(&self, item: &Item, rule: &ReplicationRule) -> Result<Progress, Error> {
+    pub(super) async fn send_to_plain(
+        &self,
+        item: &OutgoingVersion,
+        rule: &ReplicationRule,
+    ) -> Result<Progress, Error> {
         if let Some(id) = &item.tracked.remote {
             if let VersionEntry::Object(object) = &item.entry {
                 self.update_attributes(item, object, id).await?;
@@ -92,7 +96,7 @@ impl Link {
     }
 
     /// Fails unless the version belongs on top at the destination. Returns its id if an earlier try has put it there.
-    async fn check_top(&self, item: &Item) -> Result<Option<String>, Error> {
+    async fn check_top(&self, item: &OutgoingVersion) -> Result<Option<String>, Error> {
         let bucket = self.bucket;
         let version = item.entry.version();
         let mut previous = item.follows.clone();
@@ -131,7 +135,7 @@ impl Link {
 
     /// Whether `top`, which this cluster does not know, may be newer than a version that predates the rules or a
     /// recovery. After a recovery that is likely, so the clocks may differ by as much as signatures allow.
-    pub(super) fn is_superseded(&self, version: VersionId, modified: MillisUtc, top: &Remote) -> bool {
+    pub(super) fn is_superseded(&self, version: VersionId, modified: MillisUtc, top: &RemoteVersion) -> bool {
         if version.incarnation < self.goal.incarnation.counter || modified < self.recovered {
             return top.modified.0.saturating_add(MAX_AHEAD) > modified.0;
         }
@@ -139,7 +143,12 @@ impl Link {
     }
 
     /// An attribute that no client has changed since the last recovery may be outdated, so it only fills a gap.
-    async fn update_attributes(&self, item: &Item, object: &ObjectRecord, id: &str) -> Result<(), Error> {
+    async fn update_attributes(
+        &self,
+        item: &OutgoingVersion,
+        object: &ObjectRecord,
+        id: &str,
+    ) -> Result<(), Error> {
         let key = item.key.as_str();
         let here = export::details_of(object)?;
         let there = self.store.describe(key, Some(id)).await?;

@@ -24,12 +24,12 @@ use crate::objects::{export, state_fault};
 
 /// Limits concurrent uploads, and so their memory. Small objects never wait for large ones.
 #[derive(Debug)]
-pub(crate) struct Slots {
+pub(crate) struct UploadSlots {
     small: Semaphore,
     large: Semaphore,
 }
 
-impl Slots {
+impl UploadSlots {
     pub(crate) fn new(small: usize, large: usize) -> Self {
         Self {
             small: Semaphore::new(small),
@@ -48,7 +48,7 @@ impl Slots {
 }
 
 /// A pending version, with the view that keeps its bytes.
-pub(crate) struct Item {
+pub(crate) struct OutgoingVersion {
     pub(crate) view: RequestView,
     pub(super) key: ObjectKey,
     pub(crate) entry: VersionEntry,
@@ -59,7 +59,7 @@ pub(crate) struct Item {
     pub(crate) follows: Option<String>,
 }
 
-impl Item {
+impl OutgoingVersion {
     /// The bytes that the destination lacks.
     pub(crate) fn size(&self) -> u64 {
         match &self.entry {
@@ -75,7 +75,11 @@ impl Item {
 
 impl Link {
     /// `None` if the version is gone.
-    pub(crate) async fn read(&self, key: ObjectKey, version: VersionId) -> Result<Option<Item>, Error> {
+    pub(crate) async fn read(
+        &self,
+        key: ObjectKey,
+        version: VersionId,
+    ) -> Result<Option<OutgoingVersion>, Error> {
         // Only a leader sends, and a change that this view lacks keeps the version pending.
         let view = self.gateway.parts.metadata.unconfirmed_view();
         let bucket = self.bucket;
@@ -90,7 +94,7 @@ impl Link {
             read().map_err(state_fault)
         });
         let (key, found) = found.await?;
-        Ok(found.map(|(entry, tracked)| Item {
+        Ok(found.map(|(entry, tracked)| OutgoingVersion {
             view,
             key,
             entry,
@@ -100,7 +104,7 @@ impl Link {
         }))
     }
 
-    pub(crate) async fn send(&self, item: &Item) -> Result<Progress, Error> {
+    pub(crate) async fn send(&self, item: &OutgoingVersion) -> Result<Progress, Error> {
         let Some(rule) = self.rule_for(&item.key, &item.entry, false) else {
             return Ok(Progress::Skipped);
         };
@@ -122,7 +126,7 @@ impl Link {
         }
     }
 
-    async fn send_to_peer(&self, item: &Item, rule: &ReplicationRule) -> Result<Progress, Error> {
+    async fn send_to_peer(&self, item: &OutgoingVersion, rule: &ReplicationRule) -> Result<Progress, Error> {
         let remote = item.tracked.remote.as_deref();
         // A received version is usually still at its origin. A mirror has compared both sides, and knows.
         if remote.is_some() || (item.tracked.received.is_some() && !self.is_mirror()) {
@@ -158,7 +162,12 @@ impl Link {
     }
 
     /// Whether the upload lacks a retention that has ended only by agreed time, which may be ahead.
-    pub(super) fn omits_retention(&self, item: &Item, object: &ObjectRecord, upload: &NewVersion) -> bool {
+    pub(super) fn omits_retention(
+        &self,
+        item: &OutgoingVersion,
+        object: &ObjectRecord,
+        upload: &NewVersion,
+    ) -> bool {
         let held = object.attributes().and_then(|attributes| attributes.retention);
         // If the lock clock cannot be read, the retention counts as binding.
         let now = || self.gateway.lock_time(item.view.tables()).unwrap_or_default();
@@ -190,7 +199,7 @@ impl Link {
     /// Returns the remote id.
     pub(super) async fn upload(
         &self,
-        item: &Item,
+        item: &OutgoingVersion,
         object: &ObjectRecord,
         version: &NewVersion,
     ) -> Result<String, Error> {
@@ -262,7 +271,7 @@ fn check_key(link: &Link, tables: &impl ReadTables, object: &ObjectRecord) -> Re
     }
 }
 
-fn attributes(link: &Link, item: &Item, remote: Option<&str>) -> PeerRequest {
+fn attributes(link: &Link, item: &OutgoingVersion, remote: Option<&str>) -> PeerRequest {
     let attributes = match &item.entry {
         VersionEntry::Object(object) => object.attributes().cloned().unwrap_or_default(),
         VersionEntry::DeleteMarker(_) => ObjectAttributes::default(),
@@ -284,7 +293,7 @@ fn attributes(link: &Link, item: &Item, remote: Option<&str>) -> PeerRequest {
 
 pub(super) async fn new_version(
     link: &Link,
-    item: &Item,
+    item: &OutgoingVersion,
     object: &ObjectRecord,
     rule: &ReplicationRule,
 ) -> Result<NewVersion, Error> {

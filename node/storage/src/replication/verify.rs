@@ -10,7 +10,7 @@ use raft_types::records::{MetadataPair, VersionName};
 use raft_types::replication::{Kind, ListedVersion, Mark, Origin, Progress, Rank};
 use raft_types::{MillisUtc, ObjectKey};
 
-use super::listing::{Histories, Local, Remote, Walk, content_of, written_at};
+use super::listing::{Histories, LocalVersion, PairedListing, RemoteVersion, content_of, written_at};
 use super::{Error, Link};
 use crate::objects::{export, peer_checks};
 use crate::tables::comparisons::Stored;
@@ -80,7 +80,7 @@ impl Verification {
 }
 
 /// Whether it is an object, and the destination shows its key as deleted.
-fn is_hidden(local: &Local, key: &Histories) -> bool {
+fn is_hidden(local: &LocalVersion, key: &Histories) -> bool {
     local.listed.replica.etag.is_some() && key.there.last().is_some_and(|top| top.content.is_none())
 }
 
@@ -88,7 +88,7 @@ impl Link {
     /// Compares the keys after `after` for about `time`. It reads no content.
     pub async fn verify(&self, after: Option<ObjectKey>, time: Duration) -> Result<Verification, Error> {
         let began = raft_time::monotonic();
-        let mut walk = Walk::new(self, after);
+        let mut walk = PairedListing::new(self, after);
         walk.examines = true;
         let view = walk.view.clone();
         let bucket = self.bucket;
@@ -171,7 +171,7 @@ impl Link {
     }
 
     /// Adds a version that only the destination has, unless it was written here after `view`.
-    pub(super) fn add_extra(&self, view: &View, result: &mut Verification, remote: &Remote) {
+    pub(super) fn add_extra(&self, view: &View, result: &mut Verification, remote: &RemoteVersion) {
         result.only_there += 1;
         let Some((listed, peer)) = remote.listed.as_ref().zip(self.peer.as_ref()) else {
             return;
@@ -197,7 +197,7 @@ impl Link {
         view: &View,
         key: &Histories,
         index: usize,
-        replica: Option<&Remote>,
+        replica: Option<&RemoteVersion>,
     ) -> Result<Option<(Kind, &'static str)>, Error> {
         let local = &key.here[index];
         let here = &local.listed;
@@ -250,8 +250,8 @@ impl Link {
 
     async fn different_attribute(
         &self,
-        local: &Local,
-        replica: &Remote,
+        local: &LocalVersion,
+        replica: &RemoteVersion,
     ) -> Result<Option<&'static str>, Error> {
         let here = &local.listed;
         let (tags, retention, legal_hold) = match &replica.listed {
@@ -283,7 +283,7 @@ impl Link {
     }
 
     /// Whether a client has changed the version, or its key's newest, since the walk began.
-    fn has_changed(&self, before: &View, local: &Local) -> Result<bool, Error> {
+    fn has_changed(&self, before: &View, local: &LocalVersion) -> Result<bool, Error> {
         let now = self.gateway.parts.metadata.local();
         let listed = &local.listed;
         let name = VersionName::of(listed.version, listed.is_null);

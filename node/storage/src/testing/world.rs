@@ -35,7 +35,7 @@ use crate::objects::{
     ReadGranted,
 };
 use crate::replicas::Attachment;
-use crate::replicas::{Backends, BlobReader, BlobWriter, Discards, EpochLimits, Epochs, ListedBackend};
+use crate::replicas::{Backends, BlobReader, BlobWriter, DiscardQueue, EpochLimits, Epochs, ListedBackend};
 
 /// Name of the user who asks, and of its access key.
 pub(super) const USER: &str = "tester";
@@ -284,7 +284,7 @@ impl World {
             sealing(master.as_ref()),
         );
         let keys = Arc::new(keys.unwrap());
-        let mut discards = Discards::new();
+        let mut discards = DiscardQueue::new();
         let discarded = discards.take_receiver().unwrap();
         let epochs = Arc::new(Epochs::new(
             metadata.clone(),

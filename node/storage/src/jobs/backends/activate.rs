@@ -9,7 +9,7 @@ use raft_types::records::BackendState;
 use raft_types::{BackendId, SessionId};
 
 use crate::jobs::next_tick;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
 
 /// How often the leader looks for a backend that waits.
@@ -25,7 +25,7 @@ impl Job for ActivateBackends {
         next_tick(INTERVAL).await;
     }
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         turn.shared.activate_identified().await
     }
 }

@@ -14,7 +14,7 @@ use node_common::findings::Code;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::jobs::scheduling::per_backend::PerBackend;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared, next_tick};
 use crate::replicas::{AttachedBackend, DiskFault, ListedBackend};
 
@@ -51,7 +51,7 @@ impl Job for CompareDisks {
         next_tick(INTERVAL).await;
     }
 
-    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         for attached in shared.backends.all() {
             if attached.condition.take_suspicion() {
                 self.0.start(attached.id, watch(shared.clone(), attached));

@@ -11,7 +11,7 @@ use raft_types::records::{BackendRecord, BackendState, DrainGoal, SweepPass};
 use tokio::sync::watch;
 
 use crate::jobs::garbage::sweep::Swept;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Shared};
 use crate::replicas::AttachedBackend;
 
@@ -21,7 +21,7 @@ impl Job for Drain {
     const SCOPE: Scope = Scope::Controlled(JobId::Drain);
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Limited;
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         for backend in turn.shared.due_for_removal() {
             turn.on_backend(JobId::Drain, backend, |shared, stopped| async move {
                 shared.finish_drain(backend, &stopped).await;
@@ -30,7 +30,7 @@ impl Job for Drain {
         turn.shared.let_go_of_backends()
     }
 
-    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         turn.shared.let_go_of_backends()
     }
 }

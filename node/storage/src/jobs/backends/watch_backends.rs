@@ -13,7 +13,7 @@ use raft_types::{BackendId, NodeId, SessionId};
 use crate::jobs::clocks::provider_clocks::ProviderClocks;
 use crate::jobs::next_tick;
 use crate::jobs::scheduling::per_backend::PerBackend;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
 use crate::node_report::NodeReport;
 
@@ -44,7 +44,7 @@ impl Job for ProbeBackends {
         next_tick(PROBE_INTERVAL).await;
     }
 
-    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         self.clocks.step(shared);
         for attached in shared.backends.all() {
             let backends = Arc::clone(&shared.backends);
@@ -78,7 +78,7 @@ impl Job for FollowHints {
         self.overview = shared.metadata.handle().overview().await.ok();
     }
 
-    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         if let Some(overview) = self.overview.take() {
             let silent = self.silence.observe(&overview.members, raft_time::monotonic());
             mark_silent(shared, &silent)?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_machine::queries;
 use raft_types::current::Feature;
 
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared, millis, next_tick};
 use crate::metadata::ClockReading;
 
@@ -29,7 +29,7 @@ impl Job for KeepExpiryClock {
         next_tick(shared.times.repair_tick).await;
     }
 
-    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         let metadata = &shared.metadata;
         let clocks = metadata.read_clocks()?;
         if !metadata.leads() || !queries::has_feature(&metadata.local(), Feature::JobControl)? {

@@ -7,7 +7,7 @@ use raft_machine::queries;
 use crate::jobs::AfterRecovery;
 use crate::jobs::JobError;
 use crate::jobs::next_tick;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 
 /// The most time that the clock loses, besides the downtime, when all nodes stop.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
@@ -22,7 +22,7 @@ impl Job for KeepLockClock {
         next_tick(shared.times.repair_tick).await;
     }
 
-    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         let advance = shared
             .gateway
             .observe_lock_clock(queries::lock_clock(&shared.metadata.local())?, SAVE_EVERY);

@@ -11,7 +11,7 @@ use raft_types::rules::JobRow;
 use raft_types::{BucketId, Record};
 use tokio::time::Instant;
 
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared, next_tick};
 use crate::metadata::{ClockReading, Metadata};
 use crate::rows;
@@ -34,12 +34,12 @@ impl Job for RewindClusterTime {
         next_tick(shared.times.repair_tick).await;
     }
 
-    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, _: &mut JobContext) -> Result<(), JobError> {
         self.due_since = None;
         Ok(())
     }
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         let due_since = self.due_since.take();
         let view = turn.shared.metadata.local();
         // Another rewind would hide which marks the last one has left stale.
@@ -85,7 +85,7 @@ fn unmerged_rewind(view: &View) -> Result<Option<MoveCursor>, Fault> {
 }
 
 async fn merge_buckets(
-    Turn { shared, stopped, .. }: &mut Turn,
+    JobContext { shared, stopped, .. }: &mut JobContext,
     view: View,
     cursor: MoveCursor,
 ) -> Result<(), JobError> {

@@ -20,7 +20,7 @@ use raft_types::{BucketId, BucketName};
 use tokio::task::JoinSet;
 
 use self::worker::Worker;
-use super::scheduling::runner::{Job, Scope, Turn};
+use super::scheduling::runner::{Job, JobContext, Scope};
 use super::{AfterRecovery, JobError, JobId, Shared, next_tick, now};
 use crate::objects::{DeliveryStatus, Gateway};
 
@@ -59,7 +59,7 @@ impl Job for Deliver {
         next_tick(POLL.min(shared.times.repair_tick)).await;
     }
 
-    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         self.refresh(shared).await?;
         let may_run = !self.buckets.is_empty() && shared.may_run(JobId::Notify);
         for (bucket, deliveries) in &mut self.buckets {
@@ -81,7 +81,7 @@ impl Job for Deliver {
         }
     }
 
-    async fn stand_by(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         if self.watch.is_some() || !self.buckets.is_empty() {
             *self = Self::default();
             self.report(shared);

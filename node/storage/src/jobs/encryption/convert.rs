@@ -23,7 +23,7 @@ use raft_types::records::{Content, ObjectRecord, VersionEntry};
 use raft_types::{BucketId, BucketName, ObjectKey};
 use tokio::time::sleep;
 
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Progress, Shared};
 use crate::objects::{RewriteError, StoredBody};
 use crate::rows::{self, RemovedObject};
@@ -69,7 +69,7 @@ impl<const ENCRYPT: bool> Job for Convert<ENCRYPT> {
         sleep(self.delay.unwrap_or(shared.times.repair_tick)).await;
     }
 
-    async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, stopped, .. }: &mut JobContext) -> Result<(), JobError> {
         self.delay = Some(RETRY_AFTER);
         let job = Self::ID;
         let record = shared.job_record(Self::ID)?;
@@ -115,7 +115,7 @@ impl<const ENCRYPT: bool> Job for Convert<ENCRYPT> {
         progress.save(shared, job).await.and(walked)
     }
 
-    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, _: &mut JobContext) -> Result<(), JobError> {
         self.delay = None;
         Ok(())
     }

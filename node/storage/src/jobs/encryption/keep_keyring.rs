@@ -2,7 +2,7 @@
 
 use crate::jobs::AfterRecovery;
 use crate::jobs::JobError;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 
 pub(crate) struct KeepKeyring;
 
@@ -10,7 +10,7 @@ impl Job for KeepKeyring {
     const SCOPE: Scope = Scope::Leader("keyring");
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         Ok(turn.shared.keys.keep_keyring().await?)
     }
 }

@@ -10,7 +10,7 @@ use raft_machine::named_keys;
 use raft_time::Age as _;
 use raft_types::named_key::{KeyName, NamedKeyState};
 
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared, next_tick};
 use crate::keys::named::NamedKeyError;
 
@@ -37,7 +37,7 @@ impl Job for RenewShares {
         next_tick(POLL).await;
     }
 
-    async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, stopped, .. }: &mut JobContext) -> Result<(), JobError> {
         let revision = named_keys::revision(&shared.metadata.local())?;
         if revision == self.revision && self.renewed.is_none_or(|at| at.age() < RETRY_AFTER) {
             return Ok(());
@@ -71,7 +71,7 @@ impl Job for DestroyKeys {
         tokio::time::sleep(DESTRUCTION_INTERVAL).await;
     }
 
-    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         let now = shared.metadata.expiry_now();
         let mut due = BTreeMap::from_iter(named_keys::all(&shared.metadata.local())?);
         due.retain(|_, key| {
@@ -99,7 +99,7 @@ impl Job for DestroyKeys {
         Ok(())
     }
 
-    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         turn.shared
             .local_status
             .set_problem(Code::KeyDestructionBlocked, None);

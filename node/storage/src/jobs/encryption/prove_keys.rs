@@ -3,7 +3,7 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
 use crate::keys::Proved;
 
@@ -39,7 +39,7 @@ impl Job for ProveKeys {
         }
     }
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         let applied = turn.shared.metadata.applied_index();
         let proved = turn.shared.keys.prove_pending(self.seen).await?;
         if self.seen.replace(proved) != Some(proved) {
@@ -56,7 +56,7 @@ mod tests {
     use crate::testing::{Options, World, bytes};
 
     /// Runs a step, and returns whether the next command would wake the job before [`INTERVAL`].
-    async fn wakes_early(job: &mut ProveKeys, turn: &mut Turn) -> bool {
+    async fn wakes_early(job: &mut ProveKeys, turn: &mut JobContext) -> bool {
         job.step(turn).await.unwrap();
         job.applied = None;
         tokio::time::timeout(INTERVAL / 2, job.wait(&turn.shared))
@@ -68,7 +68,7 @@ mod tests {
     async fn a_new_key_shortens_the_interval_for_one_burst() {
         let world = World::empty(Options::default()).await;
         let (_stop, stopped) = tokio::sync::watch::channel(false);
-        let mut turn = Turn::new(world.jobs.shared.clone(), stopped);
+        let mut turn = JobContext::new(world.jobs.shared.clone(), stopped);
         let mut job = ProveKeys {
             seen: Some(world.keys.prove_pending(None).await.unwrap()),
             ..ProveKeys::default()

@@ -13,7 +13,7 @@ use raft_types::current::{Command, Feature, Outcome};
 use raft_types::limits::REWRAPPED_KEYS;
 
 use crate::jobs::next_tick;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, JobId, Progress, Shared, millis};
 use crate::keys::{BucketKeyState, count_rewrapped};
 
@@ -66,12 +66,12 @@ impl Job for Rewrap {
         next_tick(shared.times.repair_tick).await;
     }
 
-    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, _: &mut JobContext) -> Result<(), JobError> {
         self.failed.clear();
         Ok(())
     }
 
-    async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, stopped, .. }: &mut JobContext) -> Result<(), JobError> {
         if !queries::has_feature(&shared.metadata.local(), Feature::KeyRotation)? {
             return Ok(());
         }

@@ -7,7 +7,7 @@ use node_common::findings::Code;
 use raft_machine::queries;
 use raft_time::Age as _;
 
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
 use crate::keys::Rotation;
 use crate::node_report::{LIVE_WITHIN, NodeReport};
@@ -33,7 +33,7 @@ impl Job for FollowMasters {
         crate::jobs::next_tick(INTERVAL).await;
     }
 
-    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         let masters = &shared.keys.masters;
         let mut result = shared.keys.follow_masters().await;
         let is_due = |interval| self.has_failed || self.maintained.is_none_or(|at| at.age() >= interval);
@@ -72,7 +72,7 @@ impl Job for RotateMasters {
         crate::jobs::next_tick(INTERVAL).await;
     }
 
-    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         // Nodes report to the current leader only, so a new leader cannot yet tell that a node is down.
         let knows_who_is_down =
             self.leads_since.get_or_insert_with(raft_time::monotonic).age() >= LIVE_WITHIN;
@@ -112,7 +112,7 @@ impl Job for RotateMasters {
         Ok(())
     }
 
-    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         turn.shared.local_status.set_problem(Code::RotationWaiting, None);
         *self = Self::default();
         Ok(())

@@ -13,7 +13,7 @@ use raft_types::current::{Command, Outcome};
 use raft_types::keys::Table;
 
 use crate::jobs::next_tick;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
 
 /// How often the leader looks for a key that waits: an upload waits with it.
@@ -35,7 +35,7 @@ impl Job for SkipUnreachable {
         next_tick(INTERVAL).await;
     }
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         if self.leads_since.get_or_insert_with(raft_time::monotonic).age() < SILENT_AFTER {
             return Ok(());
         }
@@ -43,7 +43,7 @@ impl Job for SkipUnreachable {
         turn.shared.activate_without_silent(&heard).await
     }
 
-    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, _: &mut JobContext) -> Result<(), JobError> {
         self.leads_since = None;
         Ok(())
     }

@@ -10,7 +10,7 @@ use raft_time::Age as _;
 use raft_types::commands::{AbortUpload, UploadTarget};
 use raft_types::current::{Command, Outcome};
 
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, millis};
 use crate::metadata::ExpiryTime;
 
@@ -30,7 +30,7 @@ impl Job for AbortStaleUploads {
     const SCOPE: Scope = Scope::Leader(UPLOAD_EXPIRY);
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Held;
 
-    async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, stopped, .. }: &mut JobContext) -> Result<(), JobError> {
         let Some(timeout) = shared.backends.policy().maintenance.stale_uploads else {
             return Ok(());
         };

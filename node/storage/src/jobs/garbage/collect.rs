@@ -16,7 +16,7 @@ use raft_types::{BackendId, Incarnation, PhysicalKey};
 use tokio::sync::watch;
 
 use super::deletion::delete_attempts;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::scheduling::stuck::{Halves, met_broken_row};
 use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Shared, millis};
 use crate::replicas::AttachedBackend;
@@ -47,7 +47,7 @@ impl Job for Reclaim {
         shared.next_collection().await;
     }
 
-    async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, stopped, .. }: &mut JobContext) -> Result<(), JobError> {
         shared.reclaim_due(stopped).await;
         shared.expire_due(stopped).await;
         shared.relabel_queued(stopped).await;
@@ -66,7 +66,7 @@ impl Job for Collect {
         shared.next_collection().await;
     }
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         let holds_garbage = |row: &BackendRecord| row.state != BackendState::Removed && !row.is_abandoned();
         for backend in turn.shared.backends_where(JobId::Collect, holds_garbage) {
             turn.on_backend(JobId::Collect, backend, |shared, stopped| async move {

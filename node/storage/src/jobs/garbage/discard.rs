@@ -7,14 +7,14 @@ use raft_types::current::{Command, Outcome};
 use raft_types::limits::ATTEMPTS;
 use tokio::sync::mpsc;
 
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
-use crate::replicas::Discarded;
+use crate::replicas::DiscardedAttempt;
 
 pub(crate) struct Discard {
-    pub(crate) queue: mpsc::Receiver<Discarded>,
+    pub(crate) queue: mpsc::Receiver<DiscardedAttempt>,
     /// Kept until it is handed over. The sweep finds what this node never hands over.
-    pub(crate) batch: Vec<Discarded>,
+    pub(crate) batch: Vec<DiscardedAttempt>,
 }
 
 impl Job for Discard {
@@ -29,7 +29,7 @@ impl Job for Discard {
         }
     }
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         turn.shared.discard_attempts(&self.batch).await?;
         self.batch.clear();
         Ok(())
@@ -37,7 +37,7 @@ impl Job for Discard {
 }
 
 impl Shared {
-    pub(crate) async fn discard_attempts(&self, batch: &[Discarded]) -> Result<(), JobError> {
+    pub(crate) async fn discard_attempts(&self, batch: &[DiscardedAttempt]) -> Result<(), JobError> {
         let session = self.metadata.session();
         let attempts: Vec<BlobAttempt> = batch
             .iter()

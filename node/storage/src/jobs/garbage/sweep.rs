@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use super::sweep_range::SweepRange;
 use crate::jobs::scheduling::per_backend::PerBackend;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, JobId, Shared, millis};
 use crate::replicas::AttachedBackend;
 
@@ -75,7 +75,7 @@ impl Job for Sweep {
     const SCOPE: Scope = Scope::Controlled(JobId::Sweep);
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Limited;
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         let is_requested = self.has_new_request(&turn.shared);
         let sealed = Arc::new(SealedEpochs::read(&turn.shared.metadata.local())?);
         for backend in turn.shared.backends_where(JobId::Sweep, |row| {
@@ -99,7 +99,7 @@ impl Job for Sweep {
         turn.shared.forget_due(&sealed).await
     }
 
-    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         self.has_new_request(&turn.shared);
         Ok(())
     }

@@ -4,7 +4,7 @@ use raft_machine::{feed, queries};
 use raft_types::BucketId;
 use raft_types::feed::FeedChange;
 
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared, next_tick};
 
 const TICKS_BETWEEN_PASSES: u32 = 60;
@@ -19,7 +19,7 @@ impl Job for TrimFeeds {
         next_tick(shared.times.repair_tick * TICKS_BETWEEN_PASSES).await;
     }
 
-    async fn step(&mut self, Turn { shared, stopped, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, stopped, .. }: &mut JobContext) -> Result<(), JobError> {
         let buckets = shared.metadata.local().query(feed::buckets).await?;
         for bucket in buckets {
             let mut last: Option<Due> = None;

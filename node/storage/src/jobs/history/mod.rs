@@ -22,7 +22,7 @@ use raft_types::history::{HistoryChange, HistoryKey, MAX_SNAPSHOTS, Window};
 use due::Now;
 pub use due::due_history_changes;
 
-use super::scheduling::runner::{Job, Scope, Turn};
+use super::scheduling::runner::{Job, JobContext, Scope};
 use super::{AfterRecovery, HELD_AFTER_RECOVERY, JobError, JobId, Pass, Shared, millis, next_tick};
 
 /// Turns of buckets between two checks for lack of space.
@@ -51,13 +51,13 @@ impl Job for History {
         }
     }
 
-    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         self.reset();
         turn.shared.local_status.set_problem(Code::HistoryFailing, None);
         self.space.step(&turn.shared, &turn.stopped, None).await
     }
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         let outcome = self.work(turn).await;
         if outcome.is_err() {
             self.reset();
@@ -86,7 +86,7 @@ impl History {
         };
     }
 
-    async fn work(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn work(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         let shared = &turn.shared;
         let pass = shared.begin_pass(JobId::History, None);
         copy_default(shared).await?;

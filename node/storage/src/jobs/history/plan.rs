@@ -8,10 +8,12 @@ use raft_types::BackendId;
 
 use crate::jobs::garbage::shortage::{SAMPLE, Unplaced};
 use crate::node_report::Demand;
-use crate::replicas::{BackendView, Cuts, Eviction, Need, Space, extend_cut, max_headroom};
+use crate::replicas::{
+    BackendView, EvictionPlanner, EvictionTarget, HistoryCuts, Space, extend_cut, max_headroom,
+};
 
 pub(super) struct Planner {
-    pub(super) eviction: Eviction,
+    pub(super) eviction: EvictionPlanner,
     pub(super) survey: Vec<BackendView>,
     /// The reachable backends, those with the most space first. Each has the highest capacity that recent reports allow.
     pub(super) spaces: Vec<Space>,
@@ -83,7 +85,7 @@ impl Planner {
 
     /// The cuts for the oldest demand that costs history, and its place in `demands`. They include the bytes of the later
     /// demands, whose fences allow the same history.
-    pub(super) fn for_writes(&self, demands: &[Demand]) -> Result<Option<(usize, Cuts)>, Fault> {
+    pub(super) fn for_writes(&self, demands: &[Demand]) -> Result<Option<(usize, HistoryCuts)>, Fault> {
         for (place, demand) in demands.iter().enumerate() {
             let cuts = if demand.space.is_for_metadata() {
                 self.for_metadata(demand)?
@@ -97,8 +99,8 @@ impl Planner {
         Ok(None)
     }
 
-    fn for_write(&self, demand: &Demand, served: &[Demand]) -> Result<Cuts, Fault> {
-        let mut cuts = Cuts::new();
+    fn for_write(&self, demand: &Demand, served: &[Demand]) -> Result<HistoryCuts, Fault> {
+        let mut cuts = HistoryCuts::new();
         let mut missing = demand.space.missing;
         for space in self.among(&demand.space.backends) {
             if missing == 0 || demand.space.bytes > space.capacity {
@@ -123,7 +125,12 @@ impl Planner {
     ///
     /// The fence may hide a heavy writer's history, so that other buckets seem to be next. They pay for that only if this
     /// write itself lacks space. The headroom and the later writes are left to later demands, which reach that history.
-    fn for_write_on(&self, space: &Space, demand: &Demand, sizes: &[u64]) -> Result<Option<Cuts>, Fault> {
+    fn for_write_on(
+        &self,
+        space: &Space,
+        demand: &Demand,
+        sizes: &[u64],
+    ) -> Result<Option<HistoryCuts>, Fault> {
         let headroom = self.headroom(space);
         let Some(mut cuts) = self.make_space(space, sizes, headroom, demand.fence)? else {
             return Ok(None);
@@ -152,15 +159,18 @@ impl Planner {
         sizes: &[u64],
         headroom: u64,
         fence: u64,
-    ) -> Result<Option<Cuts>, Fault> {
+    ) -> Result<Option<HistoryCuts>, Fault> {
         let measured = self.measured.get(&space.backend).unwrap_or(space);
         // Each round costs a backup request, so the headroom is refilled only once half of it is used.
         let is_short = |bytes: u64| space.shortfall(bytes + headroom / 2) > 0;
         let total: u64 = sizes.iter().sum();
         if !is_short(total) {
-            return Ok(Some(Cuts::new()));
+            return Ok(Some(HistoryCuts::new()));
         }
-        let available = self.eviction.plan(&Need::on(measured, total, 0, fence))?.bytes;
+        let available = self
+            .eviction
+            .plan(&EvictionTarget::on(measured, total, 0, fence))?
+            .bytes;
         // A capacity of zero hides how much is missing from the reserve.
         let can_fit = |bytes: u64| measured.capacity > 0 && measured.shortfall(bytes) <= available;
         let mut bytes = 0;
@@ -172,22 +182,24 @@ impl Planner {
             }
         }
         if !is_short(bytes) {
-            return Ok(Some(Cuts::new()));
+            return Ok(Some(HistoryCuts::new()));
         }
-        let evicted = self.eviction.plan(&Need::on(space, bytes, headroom, fence))?;
+        let evicted = self
+            .eviction
+            .plan(&EvictionTarget::on(space, bytes, headroom, fence))?;
         Ok((evicted.bytes > 0).then_some(evicted.cuts))
     }
 
     /// The store returns space only when it compacts, so one write evicts no more than was received.
-    fn for_metadata(&self, demand: &Demand) -> Result<Cuts, Fault> {
-        let mut need = Need::for_metadata(&self.survey, self.metadata_shortfall, demand.fence);
+    fn for_metadata(&self, demand: &Demand) -> Result<HistoryCuts, Fault> {
+        let mut need = EvictionTarget::for_metadata(&self.survey, self.metadata_shortfall, demand.fence);
         need.required = need.required.min(demand.space.bytes);
         need.wanted = need.wanted.min(demand.space.bytes + self.received);
         Ok(self.eviction.plan(&need)?.cuts)
     }
 
     /// The cuts on the first backend that garbage alone does not give space for these files.
-    pub(super) fn for_repair(&self, unplaced: &[Unplaced], fence: u64) -> Result<Cuts, Fault> {
+    pub(super) fn for_repair(&self, unplaced: &[Unplaced], fence: u64) -> Result<HistoryCuts, Fault> {
         let fits = |file: &Unplaced, space: &Space| space.shortfall(file.bytes + self.headroom(space)) == 0;
         let mut blocked: Vec<_> = unplaced.iter().collect();
         blocked.retain(|file| {
@@ -216,7 +228,7 @@ impl Planner {
                 return Ok(cuts);
             }
         }
-        Ok(Cuts::new())
+        Ok(HistoryCuts::new())
     }
 
     /// Names the largest history that is never shortened, if there is any.

@@ -19,7 +19,7 @@ use super::plan::Planner;
 use crate::jobs::repair::rebalance_advice;
 use crate::jobs::{JobError, JobId, Pass, Shared, goals};
 use crate::node_report::Demand;
-use crate::replicas::{BackendView, Capacity, Cut, Cuts, Eviction, Space};
+use crate::replicas::{BackendView, Capacity, EvictionPlanner, HistoryCut, HistoryCuts, Space};
 
 /// Deleted garbage leaves the counters before its disk reports the space, so a capacity can seem lower for this long.
 const REPORT_LAG: Duration = Duration::from_secs(10);
@@ -98,7 +98,7 @@ impl Relief {
     }
 
     /// Puts backends under pressure, and returns the history that must go too.
-    fn plan(&mut self, shared: &Shared, stopped: watch::Receiver<bool>) -> Result<Cuts, Fault> {
+    fn plan(&mut self, shared: &Shared, stopped: watch::Receiver<bool>) -> Result<HistoryCuts, Fault> {
         let planner = self.planner(shared, stopped)?;
         let demands = self.cluster.demands.iter().cloned();
         let (refused, sent): (Vec<Demand>, Vec<Demand>) = demands.partition(|demand| demand.space.is_unsent);
@@ -119,7 +119,7 @@ impl Relief {
         let is_releasing = releases.iter().any(|(row, _)| !stuck.contains(row));
         self.awaited = is_releasing.then_some(awaited);
         let cuts = if is_releasing {
-            Cuts::new()
+            HistoryCuts::new()
         } else {
             self.plan_writes(&planner, sent)?
         };
@@ -139,10 +139,10 @@ impl Relief {
         });
     }
 
-    fn plan_writes(&mut self, planner: &Planner, mut demands: Vec<Demand>) -> Result<Cuts, Fault> {
+    fn plan_writes(&mut self, planner: &Planner, mut demands: Vec<Demand>) -> Result<HistoryCuts, Fault> {
         self.drop_exhausted(&mut demands);
         let Some((first, cuts)) = planner.for_writes(&demands)? else {
-            return Ok(Cuts::new());
+            return Ok(HistoryCuts::new());
         };
         let oldest = &demands[first];
         self.served.push(oldest.clone());
@@ -154,10 +154,10 @@ impl Relief {
         Ok(cuts)
     }
 
-    fn plan_repair(&mut self, shared: &Shared, planner: &Planner) -> Result<Cuts, Fault> {
+    fn plan_repair(&mut self, shared: &Shared, planner: &Planner) -> Result<HistoryCuts, Fault> {
         let now = raft_time::monotonic();
         if self.next_repair_plan.is_some_and(|at| now < at) {
-            return Ok(Cuts::new());
+            return Ok(HistoryCuts::new());
         }
         self.next_repair_plan = Some(now + shared.times.tick);
         let view = &planner.eviction.view;
@@ -176,7 +176,7 @@ impl Relief {
         let advice = rebalance_advice(&shared.backends, view, &goals, blobs).unwrap_or_default();
         shared.local_status.set_problem(Code::RebalanceNeeded, advice);
         let is_repairing = shared.may_run(JobId::Repair) && shared.may_run(JobId::Replicate);
-        let mut cuts = Cuts::new();
+        let mut cuts = HistoryCuts::new();
         if !is_repairing || planner.for_repair(&unplaced, view.applied_index())?.is_empty() {
             self.notice.withdraw();
         } else if let Some(fence) = self.notice.give(now, view.applied_index()) {
@@ -215,7 +215,7 @@ impl Relief {
     }
 
     fn planner(&mut self, shared: &Shared, stopped: watch::Receiver<bool>) -> Result<Planner, Fault> {
-        let mut eviction = Eviction::new(&shared.metadata, shared.incarnation.counter, Some(stopped))?;
+        let mut eviction = EvictionPlanner::new(&shared.metadata, shared.incarnation.counter, Some(stopped))?;
         eviction.writers = self.cluster.heavy_writers();
         let survey = shared.backends.survey(&eviction.view)?;
         let capacity = shared.backends.capacity.load_full();
@@ -274,7 +274,7 @@ fn put_under_pressure(shared: &Shared, backend: BackendId) {
 async fn shorten(
     shared: &Shared,
     bucket: BucketId,
-    cut: &Cut,
+    cut: &HistoryCut,
     stopped: &watch::Receiver<bool>,
     pass: &Pass,
 ) -> Result<(), JobError> {

@@ -20,9 +20,9 @@ use tokio::time::{Instant, sleep};
 use super::recheck_requests::{Requests, request};
 use crate::jobs::repair::{expect_suspects, file_of};
 use crate::jobs::scheduling::per_backend::PerBackend;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared, next_tick};
-use crate::replicas::Suspicion;
+use crate::replicas::SuspectReport;
 
 const PAGE: usize = 256;
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ impl Job for RecheckDisks {
         next_tick(INTERVAL).await;
     }
 
-    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         close_awaited_epoch(shared)?;
         if shared.metadata.handle().must_recheck_disks() {
             self.end_rollback_check(shared).await?;
@@ -258,7 +258,7 @@ impl DiskCheck {
         for (blob, record) in &blobs {
             for replica in &record.replicas {
                 if replica.backend == self.disk && is_lost(shared, *blob, record, replica).await? {
-                    lost.push(Suspicion {
+                    lost.push(SuspectReport {
                         blob: *blob,
                         address: replica.address(),
                     });

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::jobs::next_tick;
 use crate::jobs::repair::{file_of, verify_on_owner};
 use crate::jobs::scheduling::allowance::Allowance;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Progress, Shared};
 use crate::replicas::{Backends, Depth, Verification};
 
@@ -42,12 +42,12 @@ impl Job for Scrub {
         next_tick(shared.times.repair_tick).await;
     }
 
-    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         turn.shared.local_status.set_problem(Code::ScrubLate, None);
         Ok(())
     }
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         let shared = &turn.shared;
         let settings = shared.backends.policy().maintenance.scrub;
         let period = shared.backends.pace().settings().scrub_period;

@@ -8,17 +8,17 @@ use raft_types::records::ReplicaState;
 use tokio::sync::mpsc;
 
 use super::recheck_requests::{Requests, request_recheck};
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
-use crate::replicas::Suspicion;
+use crate::replicas::SuspectReport;
 
 /// After this many ticks without a report, an empty step clears the last failure. That is less than the minute after
 /// which status shows it.
 const IDLE_TICKS: u32 = 45;
 
 pub(crate) struct MarkSuspects {
-    pub(crate) queue: mpsc::Receiver<Suspicion>,
-    pub(crate) next: Option<Suspicion>,
+    pub(crate) queue: mpsc::Receiver<SuspectReport>,
+    pub(crate) next: Option<SuspectReport>,
 }
 
 impl Job for MarkSuspects {
@@ -33,7 +33,7 @@ impl Job for MarkSuspects {
         };
     }
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         // Not retried: the next read of the replica reports it again.
         match self.next.take() {
             Some(suspicion) => turn.shared.report(suspicion).await,
@@ -45,8 +45,8 @@ impl Job for MarkSuspects {
 impl Shared {
     /// Verifies the backend's identity first: if a directory is unmounted or was replaced, a missing file is no
     /// evidence against the replica.
-    pub(crate) async fn report(&self, suspicion: Suspicion) -> Result<(), JobError> {
-        let Suspicion { blob, address } = suspicion;
+    pub(crate) async fn report(&self, suspicion: SuspectReport) -> Result<(), JobError> {
+        let SuspectReport { blob, address } = suspicion;
         let Some(attached) = self.backends.get(address.backend) else {
             return Ok(());
         };
@@ -71,8 +71,8 @@ impl Shared {
     }
 
     /// Whether the replica is newly missing, and no scan of its disk is waiting to begin.
-    async fn calls_for_recheck(&self, suspicion: &Suspicion) -> Result<bool, JobError> {
-        let Suspicion { blob, address } = *suspicion;
+    async fn calls_for_recheck(&self, suspicion: &SuspectReport) -> Result<bool, JobError> {
+        let SuspectReport { blob, address } = *suspicion;
         let record = queries::blob(&self.metadata.local(), blob)?;
         let is_present = record.is_some_and(|record| {
             record.is_live()
@@ -91,8 +91,8 @@ impl Shared {
     }
 
     /// The caller must have verified the backend's identity.
-    pub(crate) async fn mark_suspect(&self, suspicion: Suspicion) -> Result<(), JobError> {
-        let Suspicion { blob, address } = suspicion;
+    pub(crate) async fn mark_suspect(&self, suspicion: SuspectReport) -> Result<(), JobError> {
+        let SuspectReport { blob, address } = suspicion;
         match self
             .metadata
             .execute(Command::MarkSuspect(MarkSuspect { blob, address }))

@@ -20,7 +20,7 @@ pub(super) use baselines::Baselines;
 pub use scan::{Expired, ExpiredItem, ExpiryScan};
 pub use transition::DueTransition;
 
-use super::scheduling::runner::{Job, Scope, Turn};
+use super::scheduling::runner::{Job, JobContext, Scope};
 use super::{AfterRecovery, JobError, JobId, Pass, Progress, Shared};
 use crate::jobs::next_tick;
 use crate::metadata::lock_time::LockClockLead;
@@ -44,7 +44,7 @@ impl Job for Lifecycle {
         next_tick(shared.times.repair_tick).await;
     }
 
-    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, _: &mut JobContext) -> Result<(), JobError> {
         self.baselines = None;
         Ok(())
     }
@@ -58,12 +58,12 @@ impl Job for Lifecycle {
 
     async fn step(
         &mut self,
-        Turn {
+        JobContext {
             shared,
             stopped,
             requested,
             ..
-        }: &mut Turn,
+        }: &mut JobContext,
     ) -> Result<(), JobError> {
         let interval = shared.backends.policy().automation.interval;
         let is_early = self

@@ -22,7 +22,7 @@ use raft_types::records::EventCursor;
 use tokio::task::JoinHandle;
 
 use self::status::Failures;
-use super::scheduling::runner::{Job, Scope, Turn};
+use super::scheduling::runner::{Job, JobContext, Scope};
 use super::{AfterRecovery, JobError, JobId, Shared};
 use crate::jobs::next_tick;
 use crate::tables::event_cursors::EventCursors;
@@ -63,7 +63,7 @@ impl Job for Notify {
         next_tick(shared.times.repair_tick).await;
     }
 
-    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         let policy = shared.backends.policy();
         let webhooks = &policy.automation.webhooks;
         let cursors = EventCursors::read(&shared.metadata.local())?;
@@ -127,7 +127,7 @@ impl Job for Notify {
         Ok(())
     }
 
-    async fn stand_by(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         self.tasks.clear();
         shared.local_status.set_problem(Code::WebhookFailing, None);
         if !shared.metadata.leads() && self.dropped.take().is_some() {

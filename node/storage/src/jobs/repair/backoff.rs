@@ -11,7 +11,7 @@ const CAPACITY: usize = 65_536;
 
 /// Blobs or backends that have failed, and when each one's backoff ends.
 #[derive(Debug)]
-pub(super) struct Backoff<K> {
+pub(super) struct KeyedBackoff<K> {
     delays: ExponentialBackoff,
     tolerated: u32,
     failing: BTreeMap<K, Failing>,
@@ -24,7 +24,7 @@ struct Failing {
     obstacle: Hold,
 }
 
-impl<K: Copy + Ord> Backoff<K> {
+impl<K: Copy + Ord> KeyedBackoff<K> {
     /// Backs off from `first` up to `longest`, after more than `tolerated` consecutive failures.
     pub(super) fn new(first: Duration, longest: Duration, tolerated: u32) -> Self {
         Self {
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn rests_double_up_to_the_longest_and_end_with_a_success() {
-        let mut backoff = Backoff::new(SECOND, SECOND * 5, 1);
+        let mut backoff = KeyedBackoff::new(SECOND, SECOND * 5, 1);
         let mut now = Instant::now();
         for _ in 0..2 {
             for expected in [0, 1, 2, 4, 5, 5] {
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn what_is_remembered_is_bounded_in_number_and_time() {
-        let mut backoff = Backoff::new(SECOND, SECOND, 0);
+        let mut backoff = KeyedBackoff::new(SECOND, SECOND, 0);
         let now = Instant::now();
         (0..=CAPACITY).for_each(|key| backoff.fail(key, Obstacle::NoSource, now));
         assert_eq!(backoff.obstacle(CAPACITY, now), None);

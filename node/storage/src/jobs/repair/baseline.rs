@@ -20,7 +20,7 @@ use raft_types::keys::{BlobKey, KeyRange, Table, TableKey};
 use raft_types::records::WorkKind;
 
 use super::scan::{REST_PER_READING, Scan};
-use super::worker_pool::Context;
+use super::worker_pool::RepairContext;
 use crate::jobs::{JobError, JobId};
 
 /// Pages of the blob table in each round's sample.
@@ -53,7 +53,7 @@ pub(super) struct Confirmed {
 
 impl Baseline {
     /// Must precede the first page of the pass.
-    pub(super) fn begin(context: &Context) -> Self {
+    pub(super) fn begin(context: &RepairContext) -> Self {
         let baseline = Self {
             watch: context.shared.metadata.handle().watch_rows(),
             left_over: 0.0,
@@ -86,7 +86,10 @@ impl Baseline {
     }
 
     /// `None` if a full pass is needed. After that or an error, the baseline must be dropped.
-    pub(super) async fn confirm(&mut self, context: &Arc<Context>) -> Result<Option<Confirmed>, JobError> {
+    pub(super) async fn confirm(
+        &mut self,
+        context: &Arc<RepairContext>,
+    ) -> Result<Option<Confirmed>, JobError> {
         let began = raft_time::monotonic();
         let Some((work, awaiting_repair)) = self.check_written(context).await? else {
             return Ok(None);
@@ -109,7 +112,7 @@ impl Baseline {
 
     /// Checks the written blobs early if they threaten to overflow the watch, which would cost a full pass. Drops the
     /// baseline if they need one anyway.
-    pub(super) async fn catch_up(slot: &mut Option<Self>, context: &Context) -> Result<(), JobError> {
+    pub(super) async fn catch_up(slot: &mut Option<Self>, context: &RepairContext) -> Result<(), JobError> {
         let is_filling = |baseline: &mut Self| baseline.watch.fullness() >= baseline.left_over + CATCH_UP_AT;
         if let Some(mut baseline) = slot.take_if(is_filling)
             && baseline.check_written(context).await?.is_some()
@@ -120,7 +123,7 @@ impl Baseline {
     }
 
     /// The work of the watched blobs, and how many blobs await repair. `None` if a full pass is needed.
-    async fn check_written(&mut self, context: &Context) -> Result<Option<(Batch, u64)>, JobError> {
+    async fn check_written(&mut self, context: &RepairContext) -> Result<Option<(Batch, u64)>, JobError> {
         let Some(written) = self.take_written() else {
             return Ok(None);
         };

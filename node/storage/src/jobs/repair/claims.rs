@@ -8,16 +8,16 @@ use raft_types::BlobId;
 
 /// The blobs that have a visit on this node. Clones are the same set.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Claims(Arc<Mutex<BTreeSet<BlobId>>>);
+pub(crate) struct BlobClaims(Arc<Mutex<BTreeSet<BlobId>>>);
 
 /// Keeps other visits off a blob until it is dropped.
 #[derive(Debug)]
 pub(super) struct Claim {
-    claims: Claims,
+    claims: BlobClaims,
     blob: BlobId,
 }
 
-impl Claims {
+impl BlobClaims {
     /// `None` where the blob is claimed already.
     pub(super) fn claim(&self, blob: BlobId) -> Option<Claim> {
         let is_new = self.0.lock().insert(blob);

@@ -15,10 +15,10 @@ use raft_types::current::{Command, Outcome};
 use raft_types::records::{BlobContent, Coding, Replica, Shard};
 use raft_types::{AttemptAddress, BackendId};
 
-use super::stripes::Stripes;
-use super::transfer::{CopyError, Transfer};
+use super::stripes::StripeReader;
+use super::transfer::{BlobTransfer, CopyError};
 use crate::jobs::JobError;
-use crate::replicas::{Destination, VerifiedReplica, commit};
+use crate::replicas::{UnsentAttempt, VerifiedReplica, commit};
 
 /// Why nothing was encoded or decoded.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ struct Output {
     checksum: Arc<OnceLock<Crc64>>,
 }
 
-impl Transfer<'_> {
+impl BlobTransfer<'_> {
     /// Checks that exactly `shards` decode to the blob, and that encoding it gives the recorded checksum of each of
     /// `siblings`. A sibling that matches its checksum is then known to be a shard of this blob.
     pub(super) async fn trial_decode(
@@ -57,7 +57,7 @@ impl Transfer<'_> {
         shards: &[Replica],
         siblings: &[Replica],
     ) -> Result<(), CodingError> {
-        let mut stripes = Stripes::of_shards(self, shards).await?;
+        let mut stripes = StripeReader::of_shards(self, shards).await?;
         let mut encoder = ShardEncoder::new(stripes.layout, self.content.crc.0)?;
         for stripe in 0..stripes.layout.blocks() {
             let data = self.read_paced(&mut stripes, stripe).await?;
@@ -79,7 +79,7 @@ impl Transfer<'_> {
     /// Writes all of the shards or, after a failure, discards all.
     pub(super) async fn write_shards(
         &self,
-        stripes: Stripes,
+        stripes: StripeReader,
         coding: Coding,
         targets: &[(u8, BackendId)],
     ) -> Result<Vec<WrittenShard>, CodingError> {
@@ -172,13 +172,13 @@ impl Transfer<'_> {
         &self,
         targets: &[(u8, BackendId)],
         stored: u64,
-    ) -> Result<Vec<Destination>, CodingError> {
+    ) -> Result<Vec<UnsentAttempt>, CodingError> {
         let mut destinations = Vec::new();
         for &(_, target) in targets {
             match self.begin(target, stored).await {
                 Ok(destination) => destinations.push(destination),
                 Err(error) => {
-                    destinations.into_iter().for_each(Destination::withdraw);
+                    destinations.into_iter().for_each(UnsentAttempt::withdraw);
                     return Err(CodingError::Target(target, stored, error));
                 }
             }
@@ -188,7 +188,7 @@ impl Transfer<'_> {
 
     async fn put_shard(
         &self,
-        destination: Destination,
+        destination: UnsentAttempt,
         body: Body,
         checksum: &OnceLock<Crc64>,
     ) -> Result<(VerifiedReplica, Crc64), JobError> {
@@ -211,7 +211,7 @@ impl Transfer<'_> {
     /// Stops early if a put stops reading, and then returns its position.
     async fn feed_shards(
         &self,
-        mut stripes: Stripes,
+        mut stripes: StripeReader,
         mut outputs: Vec<Output>,
     ) -> Result<Option<usize>, CodingError> {
         let mut encoder = ShardEncoder::new(stripes.layout, self.content.crc.0)?;
@@ -283,7 +283,7 @@ impl Transfer<'_> {
         Ok(())
     }
 
-    async fn read_paced(&self, stripes: &mut Stripes, stripe: u64) -> Result<Vec<Bytes>, CodingError> {
+    async fn read_paced(&self, stripes: &mut StripeReader, stripe: u64) -> Result<Vec<Bytes>, CodingError> {
         let data = stripes.read(self, stripe).await?;
         let length = data.iter().map(Bytes::len).sum();
         self.admit(length).await?;

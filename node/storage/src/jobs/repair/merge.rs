@@ -9,11 +9,11 @@ use raft_types::BackendId;
 use raft_types::records::Replica;
 
 use super::coding::{CodingError, read_failed};
-use super::transfer::Transfer;
+use super::transfer::BlobTransfer;
 use crate::jobs::JobError;
 use crate::replicas::{PieceRead, VerifiedReplica};
 
-impl Transfer<'_> {
+impl BlobTransfer<'_> {
     /// Reads the blob once before the put, so that retries for a lost blob leave no failed attempts.
     pub(super) async fn merge(
         &self,

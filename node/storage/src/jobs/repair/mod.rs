@@ -1,7 +1,7 @@
 //! Repair: makes the replicas and shards of every blob match its replication policy or storage class.
 //!
-//! Two leader jobs find the blobs: [`Repair`] scans the work index and [`Walk`] scans the blob table. Each has its
-//! own worker pool, so a drain does not delay repair. A pool runs one task per blob, which executes the steps
+//! Two leader jobs find the blobs: [`RepairJob`] scans the work index and [`ReplicateJob`] scans the blob table. Each
+//! has its own worker pool, so a drain does not delay repair. A pool runs one task per blob, which executes the steps
 //! planned by `node_planner::repair`. Commands are validated against rows, not Raft terms, so a task that outlives
 //! its node's leadership at worst creates a surplus replica.
 
@@ -30,14 +30,14 @@ mod work;
 mod worker_pool;
 
 pub(super) use advice::rebalance_advice;
-pub(super) use claims::Claims;
+pub(super) use claims::BlobClaims;
 
 pub use goals::goals;
-pub(super) use rebalance::Rebalance;
+pub(super) use rebalance::RebalanceJob;
 pub use rebalance::RebalancePlan;
 pub use remote::{DialWorker, RemoteWorkers};
 pub(super) use remote::{serve_leaders, verify_on_owner};
 pub(super) use safety_stop::expect_suspects;
 pub(super) use transfer::file_of;
-pub(super) use walk::Walk;
-pub(super) use work::Repair;
+pub(super) use walk::ReplicateJob;
+pub(super) use work::RepairJob;

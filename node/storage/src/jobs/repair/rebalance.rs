@@ -44,11 +44,11 @@ use raft_types::{BackendId, BlobId};
 use tokio::sync::watch;
 use tokio::time::sleep_until;
 
-use super::claims::Claims;
+use super::claims::BlobClaims;
 use super::tiers::{Tier, tiers};
 use super::worker_pool::WorkerPool;
 use crate::jobs::next_tick;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Progress, Shared};
 use crate::replicas::{BackendView, Backends};
 
@@ -131,7 +131,7 @@ fn tier_balance(tier: &Tier, survey: &[BackendView], strategy: RoutingStrategy) 
     balance
 }
 
-/// How a call of [`Rebalance::run`] ended.
+/// How a call of [`RebalanceJob::run`] ended.
 enum RunOutcome {
     Finished,
     /// A later step resumes the run.
@@ -153,12 +153,12 @@ struct StartedMove {
 }
 
 #[derive(Debug)]
-pub(crate) struct Rebalance {
+pub(crate) struct RebalanceJob {
     shared: Shared,
     pool: WorkerPool,
 }
 
-impl Job for Rebalance {
+impl Job for RebalanceJob {
     const SCOPE: Scope = Scope::Controlled(JobId::Rebalance);
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Held;
 
@@ -166,7 +166,7 @@ impl Job for Rebalance {
         next_tick(shared.times.repair_tick).await;
     }
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         let settings = self.settings().rebalance;
         let now = self.shared.metadata.agreed_now();
         let Some(mut progress) = Progress::due(
@@ -195,7 +195,7 @@ impl Job for Rebalance {
         progress.save(&self.shared, JobId::Rebalance).await
     }
 
-    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, _: &mut JobContext) -> Result<(), JobError> {
         metrics::gauge!(names::REBALANCE_PENDING).set(0.0);
         Ok(())
     }
@@ -205,8 +205,8 @@ impl Job for Rebalance {
     }
 }
 
-impl Rebalance {
-    pub(crate) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
+impl RebalanceJob {
+    pub(crate) fn new(shared: &Shared, claims: &BlobClaims, stopped: &watch::Receiver<bool>) -> Self {
         Self {
             shared: shared.clone(),
             pool: WorkerPool::new(JobId::Rebalance, shared, claims, stopped),

@@ -7,7 +7,7 @@ use node_planner::repair::{Batch, Goals, Lane, plan_batch};
 use raft_time::Age as _;
 use raft_types::BlobId;
 
-use super::worker_pool::Context;
+use super::worker_pool::RepairContext;
 use crate::jobs::{JobError, JobId, Pass};
 
 /// A scan pauses after so much reading, for as long as that took.
@@ -20,7 +20,7 @@ pub(super) const REST_PER_READING: u32 = 9;
 /// One reading of a lane. Each page is read from the state and under the policy of its own moment.
 #[derive(Debug)]
 pub(super) struct Scan {
-    context: Arc<Context>,
+    context: Arc<RepairContext>,
     lane: Lane,
     /// After which blob the next page begins; `None` at both ends.
     after: Option<BlobId>,
@@ -34,7 +34,7 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    pub(super) fn new(context: &Arc<Context>, lane: Lane, after: Option<BlobId>) -> Self {
+    pub(super) fn new(context: &Arc<RepairContext>, lane: Lane, after: Option<BlobId>) -> Self {
         Self {
             context: Arc::clone(context),
             lane,

@@ -22,9 +22,9 @@ pub(super) const SLOT: u32 = 8;
 pub(super) const SMALL_BYTES: u64 = node_backend::disk::MAX_BATCHED_BYTES;
 
 #[derive(Clone, Debug)]
-pub(super) struct Slots(Arc<Semaphore>);
+pub(super) struct WeightedSlots(Arc<Semaphore>);
 
-impl Slots {
+impl WeightedSlots {
     pub(super) fn new(slots: usize) -> Self {
         let permits = slots.saturating_mul(SLOT as usize).min(Semaphore::MAX_PERMITS);
         Self(Arc::new(Semaphore::new(permits)))
@@ -40,7 +40,7 @@ impl Slots {
 #[derive(Clone, Debug, Default)]
 pub(super) struct TransferSlots {
     concurrency: usize,
-    by_disk: Arc<Mutex<BTreeMap<Option<BackendId>, Slots>>>,
+    by_disk: Arc<Mutex<BTreeMap<Option<BackendId>, WeightedSlots>>>,
 }
 
 impl TransferSlots {
@@ -51,11 +51,11 @@ impl TransferSlots {
         }
     }
 
-    pub(super) fn of(&self, disk: Option<BackendId>) -> Slots {
+    pub(super) fn of(&self, disk: Option<BackendId>) -> WeightedSlots {
         let mut by_disk = self.by_disk.lock();
         by_disk
             .entry(disk)
-            .or_insert_with(|| Slots::new(self.concurrency))
+            .or_insert_with(|| WeightedSlots::new(self.concurrency))
             .clone()
     }
 }

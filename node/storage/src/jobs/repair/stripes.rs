@@ -13,14 +13,14 @@ use raft_types::AttemptAddress;
 use raft_types::records::{Coding, Replica};
 
 use super::coding::CodingError;
-use super::transfer::{Transfer, file_of};
+use super::transfer::{BlobTransfer, file_of};
 use crate::jobs::JobError;
 use crate::replicas::{CheckedBody, shard_layout};
 
 /// The bytes per request from a backend that has too few connections for k open reads and a write.
 const WINDOW: u64 = 1 << 20;
 
-pub(super) struct Stripes {
+pub(super) struct StripeReader {
     pub(super) layout: ShardLayout,
     inputs: Vec<Input>,
     origin: Origin,
@@ -48,9 +48,9 @@ enum InputBody {
     Shard(Box<CheckedBody>),
 }
 
-impl Stripes {
+impl StripeReader {
     pub(super) async fn of_replica(
-        transfer: &Transfer<'_>,
+        transfer: &BlobTransfer<'_>,
         address: AttemptAddress,
         coding: Coding,
     ) -> Result<Self, CodingError> {
@@ -82,7 +82,10 @@ impl Stripes {
         })
     }
 
-    pub(super) async fn of_shards(transfer: &Transfer<'_>, shards: &[Replica]) -> Result<Self, CodingError> {
+    pub(super) async fn of_shards(
+        transfer: &BlobTransfer<'_>,
+        shards: &[Replica],
+    ) -> Result<Self, CodingError> {
         let first = shards.first().and_then(|replica| replica.shard);
         let first = first.ok_or_else(|| CodingError::Undecodable("no shard was given".to_owned()))?;
         let layout = shard_layout(transfer.blob, transfer.content, first.coding)?;
@@ -113,7 +116,7 @@ impl Stripes {
     /// The data blocks of the next stripe, whose number is `stripe`.
     pub(super) async fn read(
         &mut self,
-        transfer: &Transfer<'_>,
+        transfer: &BlobTransfer<'_>,
         stripe: u64,
     ) -> Result<Vec<Bytes>, CodingError> {
         let layout = self.layout;
@@ -138,7 +141,7 @@ impl Stripes {
     }
 
     /// Reads each shard to its end, which checks its checksum.
-    pub(super) async fn finish(mut self, transfer: &Transfer<'_>) -> Result<(), CodingError> {
+    pub(super) async fn finish(mut self, transfer: &BlobTransfer<'_>) -> Result<(), CodingError> {
         for input in &mut self.inputs {
             input
                 .take(transfer, MAX_FOOTER_LEN as usize + SHARD_TRAILER_LEN)
@@ -156,7 +159,7 @@ impl Stripes {
 
 impl Input {
     /// The next `length` bytes; fewer only at the end.
-    async fn take(&mut self, transfer: &Transfer<'_>, length: usize) -> Result<Bytes, CodingError> {
+    async fn take(&mut self, transfer: &BlobTransfer<'_>, length: usize) -> Result<Bytes, CodingError> {
         if self.buffered.len() >= length {
             self.left.start += length as u64;
             return Ok(self.buffered.split_to(length));
@@ -177,7 +180,7 @@ impl Input {
         Ok(taken.freeze())
     }
 
-    async fn next_piece(&mut self, transfer: &Transfer<'_>) -> Result<Option<Bytes>, JobError> {
+    async fn next_piece(&mut self, transfer: &BlobTransfer<'_>) -> Result<Option<Bytes>, JobError> {
         if self.left.is_empty() {
             return Ok(None);
         }
@@ -193,13 +196,13 @@ impl Input {
         }
     }
 
-    fn corrupt(&self, transfer: &Transfer<'_>, what: String) -> CodingError {
+    fn corrupt(&self, transfer: &BlobTransfer<'_>, what: String) -> CodingError {
         CodingError::Source(self.address, transfer.corrupt(self.address, what))
     }
 }
 
 async fn open_range(
-    transfer: &Transfer<'_>,
+    transfer: &BlobTransfer<'_>,
     address: AttemptAddress,
     range: Range<u64>,
 ) -> Result<ReadBody, JobError> {

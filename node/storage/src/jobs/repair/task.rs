@@ -22,11 +22,11 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::pacer::Pacer;
 use super::slots::{self, SLOT, SMALL_BYTES, TransferSlots};
-use super::transfer::{CopyError, Transfer, file_of};
+use super::transfer::{BlobTransfer, CopyError, file_of};
 use super::urgent::UrgentWorkGuard;
-use super::worker_pool::Context;
+use super::worker_pool::RepairContext;
 use crate::jobs::{JobError, Pass};
-use crate::replicas::Suspicion;
+use crate::replicas::SuspectReport;
 
 /// Steps of one visit: enough to verify, replace and remove every replica that a row can hold. Only others who keep
 /// changing the row make it take more.
@@ -64,7 +64,7 @@ fn is_on_lost_backend(policy: &Policy, record: &BlobRecord) -> bool {
 /// The work on one blob.
 #[derive(Debug)]
 pub(super) struct RepairTask {
-    pub(super) context: Arc<Context>,
+    pub(super) context: Arc<RepairContext>,
     pub(super) pass: Arc<Pass>,
     pub(super) transfers: TransferSlots,
     /// Limits the number of tasks. Shrinks to the weight of the task's transfers.
@@ -175,7 +175,7 @@ impl RepairTask {
         }
         let subject = subject(&action, &record);
         let file = subject.map(|replica| file_of(content, replica));
-        let transfer = Transfer {
+        let transfer = BlobTransfer {
             shared: &context.shared,
             blob,
             content: file.as_ref().unwrap_or(content),
@@ -236,7 +236,7 @@ impl RepairTask {
         &mut self,
         action: Action,
         record: &BlobRecord,
-        transfer: &Transfer<'_>,
+        transfer: &BlobTransfer<'_>,
     ) -> Result<Flow, JobError> {
         let blob = self.blob;
         match action {
@@ -264,7 +264,7 @@ impl RepairTask {
         }
     }
 
-    async fn take(&mut self, step: Step, transfer: &Transfer<'_>) -> Result<Flow, JobError> {
+    async fn take(&mut self, step: Step, transfer: &BlobTransfer<'_>) -> Result<Flow, JobError> {
         let blob = self.blob;
         match step {
             Step::Verify(address) => self.verify(transfer, address).await,
@@ -288,7 +288,11 @@ impl RepairTask {
         }
     }
 
-    async fn verify(&mut self, transfer: &Transfer<'_>, address: AttemptAddress) -> Result<Flow, JobError> {
+    async fn verify(
+        &mut self,
+        transfer: &BlobTransfer<'_>,
+        address: AttemptAddress,
+    ) -> Result<Flow, JobError> {
         if (self.shares_slot() || !transfer.verify_on_owner(address).await)
             && let Err(error) = transfer.verify(address).await
         {
@@ -300,7 +304,7 @@ impl RepairTask {
 
     async fn copy(
         &mut self,
-        transfer: &Transfer<'_>,
+        transfer: &BlobTransfer<'_>,
         sources: &[Replica],
         target: BackendId,
     ) -> Result<Flow, JobError> {
@@ -364,7 +368,7 @@ impl RepairTask {
     async fn copy_on(
         &mut self,
         node: &NodeName,
-        transfer: &Transfer<'_>,
+        transfer: &BlobTransfer<'_>,
         source: AttemptAddress,
         target: BackendId,
     ) -> Result<Flow, JobError> {
@@ -439,7 +443,10 @@ impl RepairTask {
         }
         tracing::warn!(%blob, replica = %address, %error, "replica is missing or corrupt");
         self.findings.note(address, Finding::Damaged);
-        self.context.shared.report(Suspicion { blob, address }).await?;
+        self.context
+            .shared
+            .report(SuspectReport { blob, address })
+            .await?;
         if self.lane == Lane::Suspect {
             return Ok(Flow::Continue(()));
         }

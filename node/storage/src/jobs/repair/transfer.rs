@@ -13,7 +13,7 @@ use raft_types::{AttemptAddress, BackendId, BlobId, Incarnation, PhysicalKey};
 
 use super::pacer::Pacer;
 use crate::jobs::{JobError, Shared};
-use crate::replicas::{AttachedBackend, BeginError, CheckedBody, Destination, VerifiedReplica};
+use crate::replicas::{AttachedBackend, BeginError, CheckedBody, UnsentAttempt, VerifiedReplica};
 
 /// A blob up to this many bytes is verified before its put begins, and put in one piece. A streamed one holds more
 /// than that in buffers.
@@ -40,7 +40,7 @@ pub(crate) fn file_of(content: &BlobContent, replica: &Replica) -> BlobContent {
 }
 
 /// Reads and writes of one blob.
-pub(super) struct Transfer<'a> {
+pub(super) struct BlobTransfer<'a> {
     pub(super) shared: &'a Shared,
     pub(super) blob: BlobId,
     pub(super) content: &'a BlobContent,
@@ -49,7 +49,7 @@ pub(super) struct Transfer<'a> {
     pub(super) pacer: Pacer<'a>,
 }
 
-impl Transfer<'_> {
+impl BlobTransfer<'_> {
     /// Reads a replica to its end.
     pub(super) async fn verify(&self, address: AttemptAddress) -> Result<(), JobError> {
         self.verify_file(address, self.content).await
@@ -112,9 +112,9 @@ impl Transfer<'_> {
         }
     }
 
-    pub(super) async fn begin(&self, target: BackendId, stored: u64) -> Result<Destination, CopyError> {
+    pub(super) async fn begin(&self, target: BackendId, stored: u64) -> Result<UnsentAttempt, CopyError> {
         let attached = self.attached(target).map_err(CopyError::Target)?;
-        let begun = Destination::begin(&self.shared.epochs, attached, self.blob, stored);
+        let begun = UnsentAttempt::begin(&self.shared.epochs, attached, self.blob, stored);
         begun.await.map_err(CopyError::Begin)
     }
 

@@ -19,13 +19,13 @@ use raft_types::BlobId;
 use tokio::sync::watch;
 
 use super::baseline::Baseline;
-use super::claims::Claims;
+use super::claims::BlobClaims;
 use super::forecast::Forecast;
 use super::safety_stop;
 use super::scan::{Scan, show_held};
 use super::worker_pool::WorkerPool;
 use crate::jobs::next_tick;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Shared};
 
 /// Ticks between two savings of the cursor. A pass that is shorter writes nothing into the log.
@@ -43,7 +43,7 @@ const IDLE_REST: u32 = 11;
 
 /// Walks at once when the policy changes, and then at pauses that double while it finds nothing to do.
 #[derive(Debug)]
-pub(crate) struct Walk {
+pub(crate) struct ReplicateJob {
     shared: Shared,
     pool: WorkerPool,
     pause: Duration,
@@ -53,7 +53,7 @@ pub(crate) struct Walk {
     baseline: Option<Baseline>,
 }
 
-impl Job for Walk {
+impl Job for ReplicateJob {
     const SCOPE: Scope = Scope::Controlled(JobId::Replicate);
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Limited;
 
@@ -61,7 +61,7 @@ impl Job for Walk {
         next_tick(shared.times.repair_tick).await;
     }
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         if let Err(error) = self.turn(turn.requested).await {
             self.shared.begin_pass(JobId::Replicate, None).fail(&error);
         }
@@ -69,7 +69,7 @@ impl Job for Walk {
     }
 
     /// A turn resets the worker pool and the gauge when it may not run.
-    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         self.step(turn).await
     }
 
@@ -89,8 +89,8 @@ impl Job for Walk {
     }
 }
 
-impl Walk {
-    pub(crate) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
+impl ReplicateJob {
+    pub(crate) fn new(shared: &Shared, claims: &BlobClaims, stopped: &watch::Receiver<bool>) -> Self {
         Self {
             shared: shared.clone(),
             pool: WorkerPool::new(JobId::Replicate, shared, claims, stopped),

@@ -9,12 +9,12 @@ use raft_machine::Effect;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
 
-use super::claims::Claims;
+use super::claims::BlobClaims;
 use super::safety_stop::SafetyStop;
 use super::scan::{Scan, show_held};
 use super::worker_pool::WorkerPool;
 use crate::jobs::next_tick;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Shared};
 
 /// From one pass to the next at least: while a backend is down every upload announces work.
@@ -28,7 +28,7 @@ const GAUGES: [(Lane, &str); 2] = [
 
 /// Goes through all work rows in every pass. One that cannot be helped costs a look at its blob and no request.
 #[derive(Debug)]
-pub(crate) struct Repair {
+pub(crate) struct RepairJob {
     shared: Shared,
     pool: WorkerPool,
     alarm: SafetyStop,
@@ -40,7 +40,7 @@ pub(crate) struct Repair {
     effects: Option<broadcast::Receiver<Effect>>,
 }
 
-impl Job for Repair {
+impl Job for RepairJob {
     const SCOPE: Scope = Scope::Controlled(JobId::Repair);
     /// The hold on `replicate` keeps this job from removing sound files too.
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
@@ -55,7 +55,7 @@ impl Job for Repair {
         }
     }
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         self.effects = Some(self.shared.metadata.handle().effects());
         if let Err(error) = self.turn(turn.requested).await {
             self.shared.begin_pass(JobId::Repair, None).fail(&error);
@@ -65,7 +65,7 @@ impl Job for Repair {
     }
 
     /// A turn keeps the gauges current even when it may not repair.
-    async fn stand_by(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         self.step(turn).await
     }
 
@@ -74,8 +74,8 @@ impl Job for Repair {
     }
 }
 
-impl Repair {
-    pub(crate) fn new(shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
+impl RepairJob {
+    pub(crate) fn new(shared: &Shared, claims: &BlobClaims, stopped: &watch::Receiver<bool>) -> Self {
         Self {
             shared: shared.clone(),
             pool: WorkerPool::new(JobId::Repair, shared, claims, stopped),

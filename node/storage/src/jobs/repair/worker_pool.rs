@@ -19,11 +19,11 @@ use raft_types::{BackendId, BlobId};
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 
-use super::backoff::Backoff;
-use super::claims::Claims;
+use super::backoff::KeyedBackoff;
+use super::claims::BlobClaims;
 use super::goals::goals_for;
 use super::safety_stop;
-use super::slots::{SLOT, Slots, TransferSlots};
+use super::slots::{SLOT, TransferSlots, WeightedSlots};
 use super::task::RepairTask;
 use super::urgent::UrgentWork;
 use crate::jobs::holds_drain;
@@ -55,12 +55,12 @@ const POLICY_REUSE: Duration = Duration::from_millis(5);
 
 /// What a job shares with its visits.
 #[derive(Debug)]
-pub(super) struct Context {
+pub(super) struct RepairContext {
     pub(super) shared: Shared,
     pub(super) urgent: UrgentWork,
     /// Backends that refuse copies. Their breakers stay closed where they answer that they are full or forbid it.
-    pub(super) targets: Mutex<Backoff<BackendId>>,
-    blobs: Mutex<Backoff<(Lane, BlobId)>>,
+    pub(super) targets: Mutex<KeyedBackoff<BackendId>>,
+    blobs: Mutex<KeyedBackoff<(Lane, BlobId)>>,
     /// The stored size of each blob that a task is encoding or decoding.
     pub(super) converting: Mutex<BTreeMap<BlobId, u64>>,
     recent: Mutex<Option<(StatePosition, Instant, Arc<Goals>)>>,
@@ -70,7 +70,7 @@ pub(super) struct Context {
     stopped: watch::Receiver<bool>,
 }
 
-impl Context {
+impl RepairContext {
     pub(super) fn may_run(&self) -> bool {
         // The alarm holds the walk too: that removes copies, and its reads make further suspects. A row that cannot
         // be read is reported by the turn of `repair`.
@@ -158,10 +158,10 @@ impl Context {
 /// Owns a job's repair tasks. They outlive the pass that started them, so a slow one does not block the others.
 #[derive(Debug)]
 pub(super) struct WorkerPool {
-    pub(super) context: Arc<Context>,
-    claims: Claims,
+    pub(super) context: Arc<RepairContext>,
+    claims: BlobClaims,
     tasks: JoinSet<()>,
-    task_slots: Slots,
+    task_slots: WeightedSlots,
     transfers: TransferSlots,
     concurrency: usize,
     disks: usize,
@@ -170,16 +170,21 @@ pub(super) struct WorkerPool {
 }
 
 impl WorkerPool {
-    pub(super) fn new(job: JobId, shared: &Shared, claims: &Claims, stopped: &watch::Receiver<bool>) -> Self {
+    pub(super) fn new(
+        job: JobId,
+        shared: &Shared,
+        claims: &BlobClaims,
+        stopped: &watch::Receiver<bool>,
+    ) -> Self {
         let tick = shared.times.repair_tick;
-        let context = Context {
+        let context = RepairContext {
             shared: shared.clone(),
             urgent: UrgentWork::default(),
             converting: Mutex::default(),
             recent: Mutex::default(),
             disk_weights: Mutex::default(),
-            targets: Mutex::new(Backoff::new(tick, tick * TARGET_REST, TARGET_FAILURES)),
-            blobs: Mutex::new(Backoff::new(tick, tick * BLOB_REST, 0)),
+            targets: Mutex::new(KeyedBackoff::new(tick, tick * TARGET_REST, TARGET_FAILURES)),
+            blobs: Mutex::new(KeyedBackoff::new(tick, tick * BLOB_REST, 0)),
             job,
             stopped: stopped.clone(),
         };
@@ -187,7 +192,7 @@ impl WorkerPool {
             context: Arc::new(context),
             claims: claims.clone(),
             tasks: JoinSet::new(),
-            task_slots: Slots::new(0),
+            task_slots: WeightedSlots::new(0),
             transfers: TransferSlots::default(),
             concurrency: 0,
             disks: 0,
@@ -207,7 +212,7 @@ impl WorkerPool {
     /// Whether the policy has changed since the last call, or an operator has `requested` a run. Either resets all
     /// backoffs.
     pub(super) fn take_news(&mut self, requested: bool) -> Result<bool, Fault> {
-        let Context { blobs, targets, .. } = &*self.context;
+        let RepairContext { blobs, targets, .. } = &*self.context;
         let policy = self.context.comparable_policies()?;
         let has_changed = self
             .policy
@@ -294,7 +299,7 @@ impl WorkerPool {
         if concurrency != self.concurrency || disks != self.disks {
             self.disks = disks;
             self.concurrency = concurrency;
-            self.task_slots = Slots::new(concurrency.saturating_mul(TASKS_PER_TRANSFER + disks));
+            self.task_slots = WeightedSlots::new(concurrency.saturating_mul(TASKS_PER_TRANSFER + disks));
             self.transfers = TransferSlots::new(concurrency);
         }
     }
@@ -360,7 +365,12 @@ mod tests {
         let before = world.metadata.local();
         world.put("key", &bytes(1, 100)).await.unwrap();
         let (_stop, stopped) = watch::channel(false);
-        let pool = WorkerPool::new(JobId::Repair, &world.jobs.shared, &Claims::default(), &stopped);
+        let pool = WorkerPool::new(
+            JobId::Repair,
+            &world.jobs.shared,
+            &BlobClaims::default(),
+            &stopped,
+        );
         let is_reused = |read_at: Instant, view: &View| {
             let first = pool.context.recent_policies(&before).unwrap();
             pool.context.recent.lock().as_mut().unwrap().1 = read_at;

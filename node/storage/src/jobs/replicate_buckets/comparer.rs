@@ -11,7 +11,7 @@ use raft_types::{BucketId, ObjectKey};
 use tokio::sync::watch;
 
 use super::JOB;
-use super::worker::{State, has_peer};
+use super::worker::{WorkerStatus, has_peer};
 use crate::jobs::{Shared, next_tick};
 use crate::replication::{Error, Link};
 use crate::tables::comparisons::{Comparison, Stored, goal_digest, last_comparison, wake_count};
@@ -21,7 +21,7 @@ const INTERVAL_MS: u64 = 24 * 60 * 60_000;
 const SLICE: Duration = Duration::from_secs(10);
 const RETRY_TICKS: u32 = 5;
 
-pub(super) async fn run(shared: Shared, bucket: BucketId, state: watch::Sender<State>) {
+pub(super) async fn run(shared: Shared, bucket: BucketId, state: watch::Sender<WorkerStatus>) {
     let mut has_failed = false;
     loop {
         next_tick(shared.times.repair_tick * if has_failed { RETRY_TICKS } else { 1 }).await;

@@ -18,10 +18,10 @@ use raft_types::replication::SiteRecord;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::scheduling::runner::{Job, Scope, Turn};
+use super::scheduling::runner::{Job, JobContext, Scope};
 use super::{AfterRecovery, JobError, JobId, Shared, next_tick, now};
 use crate::replication::{BucketHold, Status, status};
-use worker::{State, TargetSlots, Worker};
+use worker::{BucketWorker, TargetSlots, WorkerStatus};
 
 const JOB: JobId = JobId::ReplicateBuckets;
 const NAMED_BUCKETS: usize = 20;
@@ -38,7 +38,7 @@ pub(super) struct ReplicateBuckets {
 struct Running {
     /// Dropping it ends the worker and its uploads.
     task: JoinSet<()>,
-    state: watch::Sender<State>,
+    state: watch::Sender<WorkerStatus>,
     /// Another leader may have sent versions between two terms.
     term: Option<u64>,
 }
@@ -62,9 +62,9 @@ impl Job for ReplicateBuckets {
 
     async fn step(
         &mut self,
-        Turn {
+        JobContext {
             shared, requested, ..
-        }: &mut Turn,
+        }: &mut JobContext,
     ) -> Result<(), JobError> {
         self.measure(shared).await?;
         let term = shared.metadata.leading_term();
@@ -77,8 +77,8 @@ impl Job for ReplicateBuckets {
         let mut failing = Vec::new();
         for (bucket, (name, status)) in &self.shown {
             let running = self.running.entry(*bucket).or_insert_with(|| {
-                let state = watch::Sender::new(State::default());
-                let worker = Worker::new(shared, *bucket, name, &self.targets, state.clone());
+                let state = watch::Sender::new(WorkerStatus::default());
+                let worker = BucketWorker::new(shared, *bucket, name, &self.targets, state.clone());
                 let mut task = JoinSet::new();
                 task.spawn(housekeeping(Box::pin(worker.run())));
                 task.spawn(housekeeping(Box::pin(comparer::run(
@@ -131,7 +131,7 @@ impl Job for ReplicateBuckets {
         }
     }
 
-    async fn stand_by(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         self.running.clear();
         shared.local_status.set_problem(Code::ReplicationFailing, None);
         self.measure(shared).await

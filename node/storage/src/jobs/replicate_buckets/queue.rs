@@ -10,7 +10,7 @@ use raft_types::records::VersionEntry;
 use raft_types::replication::{PendingRecord, Progress, SiteRecord};
 use raft_types::{BucketId, ObjectKey, VersionId};
 
-use super::retries::{Breadth, Retries};
+use super::retries::{RetrySchedule, RetryScope};
 use crate::replication::{Error, Failure, is_retried};
 
 /// Rows in memory. So an earlier worker can have sent at most the first that many without recording it.
@@ -31,7 +31,7 @@ enum Work {
 }
 
 #[derive(Clone)]
-pub(super) struct Task {
+pub(super) struct PendingVersion {
     pub(super) key: ObjectKey,
     pub(super) version: VersionId,
     /// The failure in its row.
@@ -48,27 +48,27 @@ pub(super) struct Task {
     pub(super) follows: Option<String>,
 }
 
-impl Task {
+impl PendingVersion {
     pub(super) fn is_large(&self) -> bool {
         matches!(self.work, Work::Upload { is_large: true })
     }
 }
 
 #[derive(Default)]
-pub(super) struct Queue {
+pub(super) struct SendQueue {
     /// A task stays until its result is recorded.
-    keys: HashMap<ObjectKey, BTreeMap<VersionId, Task>>,
+    keys: HashMap<ObjectKey, BTreeMap<VersionId, PendingVersion>>,
     /// Keys that have no task under way.
     ready: VecDeque<ObjectKey>,
     fresh: usize,
     failed: usize,
     cursor: Option<VersionId>,
-    pub(super) retries: Retries,
+    pub(super) retries: RetrySchedule,
     /// How many more rows an earlier worker may have sent.
     in_doubt: u64,
 }
 
-impl Queue {
+impl SendQueue {
     /// Treats the first pending rows as possibly sent.
     pub(super) fn expect_doubt(&mut self, site: &SiteRecord) {
         self.in_doubt = site.pending.min(WINDOW as u64);
@@ -98,7 +98,7 @@ impl Queue {
         }
         let now = raft_time::monotonic();
         if site.failed == 0 {
-            self.retries = Retries::idle(now);
+            self.retries = RetrySchedule::idle(now);
         }
         let is_retry_due = self.failed == 0 && self.retries.is_due(now);
         if is_retry_due {
@@ -108,7 +108,7 @@ impl Queue {
     }
 
     async fn load_failed(&mut self, view: &View, bucket: BucketId) -> Result<(), Error> {
-        let is_single = self.retries.breadth == Breadth::One;
+        let is_single = self.retries.breadth == RetryScope::One;
         if is_single && let Some(version) = self.retries.latest.take() {
             if let Some(row) = replication::pending_version(view, bucket, version)?.filter(is_retryable) {
                 let work = work_for(view, bucket, &row.key, version)?;
@@ -135,7 +135,7 @@ impl Queue {
 
     /// Retries every version now, with all that is left of the budgets.
     pub(super) fn request_retry(&mut self) {
-        self.retries = Retries::requested();
+        self.retries = RetrySchedule::requested();
         for task in self.keys.values_mut().flat_map(BTreeMap::values_mut) {
             task.is_retry = false;
         }
@@ -150,7 +150,7 @@ impl Queue {
         if tasks.is_empty() {
             self.ready.push_back(key.clone());
         }
-        let is_retry = failure.is_some() && self.retries.breadth != Breadth::Requested;
+        let is_retry = failure.is_some() && self.retries.breadth != RetryScope::Requested;
         let is_in_doubt = failure.is_some() || self.in_doubt > 0;
         if failure.is_some() {
             self.failed += 1;
@@ -160,7 +160,7 @@ impl Queue {
         }
         tasks.insert(
             version,
-            Task {
+            PendingVersion {
                 key,
                 version,
                 failure,
@@ -178,7 +178,7 @@ impl Queue {
     ///
     /// With `holds_markers`, a delete marker waits for earlier uploads, which may hold the hidden data in a new form.
     /// Tasks wait only for earlier ones, so the oldest can always start.
-    pub(super) fn take(&mut self, allows_large: bool, holds_markers: bool) -> Option<Task> {
+    pub(super) fn take(&mut self, allows_large: bool, holds_markers: bool) -> Option<PendingVersion> {
         let first_upload = if holds_markers { self.first_upload() } else { None };
         let now = raft_time::monotonic();
         let (index, task) = self.ready.iter().enumerate().find_map(|(index, key)| {
@@ -198,11 +198,11 @@ impl Queue {
         uploads.map(|task| task.version).min()
     }
 
-    pub(super) fn has_successor(&self, task: &Task) -> bool {
+    pub(super) fn has_successor(&self, task: &PendingVersion) -> bool {
         self.keys.get(&task.key).is_some_and(|tasks| tasks.len() > 1)
     }
 
-    pub(super) fn repeat(&mut self, mut task: Task, delay: Duration) {
+    pub(super) fn repeat(&mut self, mut task: PendingVersion, delay: Duration) {
         task.due = Some(raft_time::monotonic() + delay);
         task.is_in_doubt = true;
         task.is_retry = true;
@@ -214,7 +214,7 @@ impl Queue {
     }
 
     /// `added` is the remote id, if the task has added a version to the destination.
-    pub(super) fn finish(&mut self, task: Task, progress: &Progress, added: Option<String>) {
+    pub(super) fn finish(&mut self, task: PendingVersion, progress: &Progress, added: Option<String>) {
         match (progress, task.failure.is_some()) {
             // This costs no request, and says nothing about the destination.
             (Progress::Failed(reason), _) if Failure::decode(reason) == Failure::Behind => {}
@@ -286,7 +286,7 @@ mod tests {
     #[tokio::test]
     async fn a_marker_waits_only_for_earlier_uploads_that_have_not_failed() {
         let upload = Work::Upload { is_large: false };
-        let mut queue = Queue::default();
+        let mut queue = SendQueue::default();
         for (position, key, work) in [
             (1, "failed", upload),
             (2, "new", upload),

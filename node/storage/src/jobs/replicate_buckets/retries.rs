@@ -9,7 +9,7 @@ use crate::jobs::scheduling::retry_limits::{LONGEST_DELAY, next_delay};
 const FIRST_DELAY: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Breadth {
+pub(super) enum RetryScope {
     One,
     /// A new worker does not know how long the versions have waited.
     #[default]
@@ -19,8 +19,8 @@ pub(super) enum Breadth {
 }
 
 #[derive(Default)]
-pub(super) struct Retries {
-    pub(super) breadth: Breadth,
+pub(super) struct RetrySchedule {
+    pub(super) breadth: RetryScope,
     pub(super) cursor: Option<VersionId>,
     /// The latest new failure. It goes first, because older ones are more likely to last.
     pub(super) latest: Option<VersionId>,
@@ -31,7 +31,7 @@ pub(super) struct Retries {
     wraps: bool,
 }
 
-impl Retries {
+impl RetrySchedule {
     /// The state while no version has failed.
     pub(super) fn idle(now: Instant) -> Self {
         let mut retries = Self::default();
@@ -41,7 +41,7 @@ impl Retries {
 
     pub(super) fn requested() -> Self {
         Self {
-            breadth: Breadth::Requested,
+            breadth: RetryScope::Requested,
             ..Self::default()
         }
     }
@@ -55,7 +55,7 @@ impl Retries {
     }
 
     pub(super) fn succeed(&mut self) {
-        if self.breadth == Breadth::One {
+        if self.breadth == RetryScope::One {
             *self = Self::default();
         } else {
             self.wraps = true;
@@ -63,7 +63,7 @@ impl Retries {
     }
 
     pub(super) fn fail(&mut self, now: Instant) {
-        if self.breadth == Breadth::One {
+        if self.breadth == RetryScope::One {
             self.wait(now);
             self.wraps = true;
         }
@@ -76,7 +76,7 @@ impl Retries {
     }
 
     fn wait(&mut self, now: Instant) {
-        self.breadth = Breadth::One;
+        self.breadth = RetryScope::One;
         self.delay = next_delay(self.delay, FIRST_DELAY, LONGEST_DELAY);
         self.due = Some(now + self.delay);
     }
@@ -89,18 +89,18 @@ mod tests {
     #[test]
     fn one_version_is_retried_until_a_success() {
         let mut now = Instant::now();
-        let mut retries = Retries::idle(now);
+        let mut retries = RetrySchedule::idle(now);
         for minutes in [1, 2, 4, 8, 16, 32, 60, 60] {
             assert!(!retries.is_due(now + FIRST_DELAY * (minutes - 1)));
             now += FIRST_DELAY * minutes;
             assert!(retries.is_due(now));
-            assert_eq!(retries.breadth, Breadth::One);
+            assert_eq!(retries.breadth, RetryScope::One);
             retries.fail(now);
             retries.end_pass(now);
         }
         retries.succeed();
         retries.fail(now);
         assert!(retries.is_due(now));
-        assert_eq!(retries.breadth, Breadth::All);
+        assert_eq!(retries.breadth, RetryScope::All);
     }
 }

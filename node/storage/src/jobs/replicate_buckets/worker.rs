@@ -1,7 +1,8 @@
 //! Sends the pending versions of one bucket to its destination, and records the results in batches.
 //!
-//! The leader runs one [`Worker`] per bucket. Each version to send has a pending row in the metadata, and the [`Queue`]
-//! holds the first of those rows. The destination is a *peer* (a paired Holdfast bucket) or *plain* (any other store).
+//! The leader runs one [`BucketWorker`] per bucket. Each version to send has a pending row in the metadata, and the
+//! [`SendQueue`] holds the first of those rows. The destination is a *peer* (a paired Holdfast bucket) or *plain* (any
+//! other store).
 //!
 //! # States
 //!
@@ -22,7 +23,8 @@
 //! # Failures
 //!
 //! - An error that affects the whole bucket, such as a failed check, starts a backoff. No version is marked as failed.
-//! - An error that affects one version is recorded in its row. [`Retries`](super::retries::Retries) schedules retries.
+//! - An error that affects one version is recorded in its row. [`RetrySchedule`](super::retries::RetrySchedule)
+//!   schedules retries.
 //! - An error of unknown scope is a *refusal*. The worker checks the destination and tries the version again, up to
 //!   [`TRIES`] times in all, before it records the failure. Other keys continue unless the check fails.
 //! - If a send panics, a batch cannot be committed or the rules change, the worker drops its link, queue and unrecorded
@@ -45,11 +47,11 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout;
 
 use super::JOB;
-use super::queue::{Queue, Task};
+use super::queue::{PendingVersion, SendQueue};
 use crate::jobs::scheduling::retry_limits::{LAST_QUARTER, REFUSALS_PER_BACKOFF, affords_reread, next_delay};
 use crate::jobs::{Shared, next_tick};
 use crate::replicas::{Backends, StoragePolicy};
-use crate::replication::{Error, Link, Scope, Slots, wake_count};
+use crate::replication::{Error, Link, Scope, UploadSlots, wake_count};
 
 /// Limit on a bucket's concurrent sends, each for another key. The buckets of one target share four times as many.
 const MAX_SENDS: usize = 32;
@@ -71,11 +73,11 @@ const CHECK_TICKS: u32 = 200;
 const REPORT_TICKS: u32 = 1200;
 
 /// The upload slots of each target, by target name. All workers share them.
-pub(super) type TargetSlots = Mutex<HashMap<String, Arc<Slots>>>;
+pub(super) type TargetSlots = Mutex<HashMap<String, Arc<UploadSlots>>>;
 
 /// The status that a worker shares with the job, and the job's requests to the worker.
 #[derive(Default)]
-pub(super) struct State {
+pub(super) struct WorkerStatus {
     pub(super) problem: Option<String>,
     pub(super) comparison_problem: Option<String>,
     /// Nothing is under way, and nothing can be started now.
@@ -105,7 +107,7 @@ impl SendOutcome {
     }
 }
 
-type FinishedSend = (Task, Result<SendOutcome, Error>);
+type FinishedSend = (PendingVersion, Result<SendOutcome, Error>);
 
 /// When the worker takes its next turn.
 enum NextTurn {
@@ -210,14 +212,14 @@ impl WakeTriggers {
 
 /// Results that are not committed yet. Each blocks the next version of its key.
 struct ResultBatch {
-    results: Vec<(Task, SendOutcome)>,
+    results: Vec<(PendingVersion, SendOutcome)>,
     due_at: Instant,
 }
 
 impl ResultBatch {
     /// A batch is due early if it is full, blocks a queued version, or has the result of a failed version's retry.
-    fn is_due(&self, queue: &Queue) -> bool {
-        let is_urgent = |task: &Task| queue.has_successor(task) || task.failure.is_some();
+    fn is_due(&self, queue: &SendQueue) -> bool {
+        let is_urgent = |task: &PendingVersion| queue.has_successor(task) || task.failure.is_some();
         self.results.len() >= MAX_MARKS
             || raft_time::monotonic() >= self.due_at
             || self.results.iter().any(|(task, _)| is_urgent(task))
@@ -231,18 +233,18 @@ struct BacklogReport {
     pending: u64,
 }
 
-pub(super) struct Worker {
+pub(super) struct BucketWorker {
     shared: Shared,
     bucket: BucketId,
     name: String,
     tick: Duration,
     targets: Arc<TargetSlots>,
-    state: watch::Sender<State>,
+    state: watch::Sender<WorkerStatus>,
     /// The result of the last successful check. `None` at first, and after [`abandon_work`](Self::abandon_work).
     link: Option<Arc<Link>>,
     /// Whether the metadata shows the destination to be a peer. Unlike `link`, this is known during an outage.
     has_peer: bool,
-    queue: Queue,
+    queue: SendQueue,
     running: JoinSet<FinishedSend>,
     /// How many of the running sends upload large objects.
     running_large: usize,
@@ -254,13 +256,13 @@ pub(super) struct Worker {
     last_report: Option<BacklogReport>,
 }
 
-impl Worker {
+impl BucketWorker {
     pub(super) fn new(
         shared: &Shared,
         bucket: BucketId,
         name: &str,
         targets: &Arc<TargetSlots>,
-        state: watch::Sender<State>,
+        state: watch::Sender<WorkerStatus>,
     ) -> Self {
         let now = raft_time::monotonic();
         Self {
@@ -272,7 +274,7 @@ impl Worker {
             state,
             link: None,
             has_peer: false,
-            queue: Queue::default(),
+            queue: SendQueue::default(),
             running: JoinSet::new(),
             running_large: 0,
             unrecorded: ResultBatch {
@@ -453,7 +455,7 @@ impl Worker {
         self.link = None;
         self.running = JoinSet::new();
         self.running_large = 0;
-        self.queue = Queue::default();
+        self.queue = SendQueue::default();
         self.unrecorded.results.clear();
         self.last_report = None;
     }
@@ -469,13 +471,13 @@ impl Worker {
         }
     }
 
-    fn start_send(&mut self, link: &Arc<Link>, mut task: Task) {
+    fn start_send(&mut self, link: &Arc<Link>, mut task: PendingVersion) {
         // After many refusals, even a first try must leave the last quarter of the budgets, as a retry does.
         task.is_retry |= self.backoff.refusals >= REFUSALS_PER_BACKOFF;
         self.backoff.overlap_at = raft_time::monotonic() + self.tick * CHECK_TICKS;
         let mut targets = self.targets.lock();
         let target = targets.entry(link.destination.target.clone());
-        let target = target.or_insert_with(|| Arc::new(Slots::new(4 * MAX_SENDS, 4 * MAX_LARGE_SENDS)));
+        let target = target.or_insert_with(|| Arc::new(UploadSlots::new(4 * MAX_SENDS, 4 * MAX_LARGE_SENDS)));
         let slots = Arc::clone(target);
         self.running_large += usize::from(task.is_large());
         let link = Arc::clone(link);
@@ -511,7 +513,7 @@ impl Worker {
         }
     }
 
-    fn fail_send(&mut self, mut task: Task, error: &Error) {
+    fn fail_send(&mut self, mut task: PendingVersion, error: &Error) {
         // An outage does not count as a try of this version.
         if error.scope == Scope::Bucket {
             self.queue.repeat(task, Duration::ZERO);
@@ -550,7 +552,7 @@ impl Worker {
         self.back_off(error);
     }
 
-    fn count_refusal(&mut self, task: &Task) {
+    fn count_refusal(&mut self, task: &PendingVersion) {
         let now = raft_time::monotonic();
         // Tries that were in flight at an earlier failure may have the same cause.
         if self.backoff.is_waiting(now) || (task.tries == 1 && !self.checks.is_fresh(now)) {
@@ -644,7 +646,12 @@ pub(super) fn has_peer(site: &SiteRecord) -> bool {
 }
 
 /// Sends one version, or its removal if the version no longer exists.
-async fn send(link: &Link, backends: &Backends, task: &Task, target: &Slots) -> Result<SendOutcome, Error> {
+async fn send(
+    link: &Link,
+    backends: &Backends,
+    task: &PendingVersion,
+    target: &UploadSlots,
+) -> Result<SendOutcome, Error> {
     let Some(mut item) = link.read(task.key.clone(), task.version).await? else {
         let progress = Box::pin(link.send_removal(&task.key, task.version)).await?;
         return Ok(SendOutcome::without_sending(progress));
@@ -673,9 +680,9 @@ mod tests {
     use crate::replication::wake_command;
     use crate::testing::World;
 
-    fn worker(world: &World) -> Worker {
-        let state = watch::Sender::new(State::default());
-        Worker::new(&world.jobs.shared, BucketId(1), "bucket", &Arc::default(), state)
+    fn worker(world: &World) -> BucketWorker {
+        let state = watch::Sender::new(WorkerStatus::default());
+        BucketWorker::new(&world.jobs.shared, BucketId(1), "bucket", &Arc::default(), state)
     }
 
     #[tokio::test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::jobs::next_tick;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
 use crate::node_report::{About, NodeReport};
 
@@ -23,7 +23,7 @@ impl Job for SendReports {
         next_tick(INTERVAL.min(shared.times.tick)).await;
     }
 
-    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         if !shared.metadata.leads() {
             shared.local_status.job_status.clear();
         }

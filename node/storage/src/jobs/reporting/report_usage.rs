@@ -8,7 +8,7 @@ use node_common::{UsageFlush, names};
 use raft_time::Age as _;
 
 use crate::jobs::next_tick;
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
 use crate::usage::Account;
 
@@ -35,7 +35,7 @@ impl Job for ReportUsage {
         next_tick(TICK).await;
     }
 
-    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         let usage = shared.backends.usage();
         let Some(metadata) = usage.ledger()? else {
             return Ok(());

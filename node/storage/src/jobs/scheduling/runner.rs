@@ -165,10 +165,10 @@ pub(crate) trait Job: Send + Sized + 'static {
     }
 
     /// Does the work that is due. A long step checks `turn.stopped` between batches.
-    fn step(&mut self, turn: &mut Turn) -> impl Future<Output = Result<(), JobError>> + Send;
+    fn step(&mut self, turn: &mut JobContext) -> impl Future<Output = Result<(), JobError>> + Send;
 
     /// Runs instead of a step while the scope does not allow one.
-    fn stand_by(&mut self, _turn: &mut Turn) -> impl Future<Output = Result<(), JobError>> + Send {
+    fn stand_by(&mut self, _turn: &mut JobContext) -> impl Future<Output = Result<(), JobError>> + Send {
         async { Ok(()) }
     }
 
@@ -190,7 +190,7 @@ pub(crate) trait Job: Send + Sized + 'static {
 
 /// What a step works with.
 #[derive(Debug)]
-pub(crate) struct Turn {
+pub(crate) struct JobContext {
     pub(crate) shared: Shared,
     /// Turns true when the node stops.
     pub(crate) stopped: watch::Receiver<bool>,
@@ -199,7 +199,7 @@ pub(crate) struct Turn {
     backends: PerBackend,
 }
 
-impl Turn {
+impl JobContext {
     pub(crate) fn new(shared: Shared, stopped: watch::Receiver<bool>) -> Self {
         Self {
             shared,
@@ -229,7 +229,7 @@ impl Turn {
 /// A job with its context.
 struct JobTask<J> {
     job: J,
-    turn: Turn,
+    turn: JobContext,
 }
 
 impl<J: Job> BackgroundTask for JobTask<J> {
@@ -256,7 +256,7 @@ pub(crate) fn run<J: Job>(
     mut stopped: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> + Send {
     let status = Arc::clone(&shared.local_status);
-    let turn = Turn::new(shared.clone(), stopped.clone());
+    let turn = JobContext::new(shared.clone(), stopped.clone());
     let stop = async move {
         // A closed channel means that the owner of the jobs is gone.
         let _ = stopped.wait_for(|stopped| *stopped).await;
@@ -276,7 +276,7 @@ pub(crate) async fn run_once<J: Job>(
     shared: Shared,
     stopped: watch::Receiver<bool>,
 ) -> Option<J> {
-    let mut turn = Turn::new(shared, stopped);
+    let mut turn = JobContext::new(shared, stopped);
     if let Err(error) = take_turn(&mut job, &mut turn).await {
         error.report(J::SCOPE.name());
     }
@@ -287,7 +287,7 @@ pub(crate) async fn run_once<J: Job>(
     successor
 }
 
-async fn take_turn<J: Job>(job: &mut J, turn: &mut Turn) -> Result<(), JobError> {
+async fn take_turn<J: Job>(job: &mut J, turn: &mut JobContext) -> Result<(), JobError> {
     let may_run = match J::SCOPE {
         Scope::EveryNode(_) => true,
         Scope::Leader(_) => turn.shared.metadata.leads(),

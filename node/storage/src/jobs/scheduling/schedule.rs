@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use super::runner::{self, Job};
 use crate::jobs::Shared;
-use crate::jobs::repair::Claims;
+use crate::jobs::repair::BlobClaims;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -47,7 +47,7 @@ impl fmt::Debug for SteppedJob {
 #[derive(Clone)]
 pub(crate) struct Inputs {
     pub(crate) shared: Shared,
-    pub(crate) claims: Claims,
+    pub(crate) claims: BlobClaims,
     pub(crate) stopped: watch::Receiver<bool>,
 }
 
@@ -63,7 +63,7 @@ impl Registry {
         Self {
             inputs: Inputs {
                 shared,
-                claims: Claims::default(),
+                claims: BlobClaims::default(),
                 stopped,
             },
             schedule,

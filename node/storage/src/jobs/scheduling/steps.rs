@@ -16,17 +16,17 @@ use raft_types::limits::ATTEMPTS;
 use tokio::sync::{mpsc, watch};
 
 use super::runner::Job as _;
-use crate::jobs::repair::{Claims, Repair, Walk};
+use crate::jobs::repair::{BlobClaims, RepairJob, ReplicateJob};
 use crate::jobs::{JobError, JobId, JobParts, JobTimes, Shared};
 use crate::node_report::JobReport;
-use crate::replicas::{Discarded, Suspicion};
+use crate::replicas::{DiscardedAttempt, SuspectReport};
 
 /// What each job does in one turn, when a test says so.
 #[derive(Debug)]
 pub struct Steps {
     pub(in crate::jobs) shared: Shared,
-    discards: mpsc::Receiver<Discarded>,
-    suspicions: mpsc::Receiver<Suspicion>,
+    discards: mpsc::Receiver<DiscardedAttempt>,
+    suspicions: mpsc::Receiver<SuspectReport>,
     running: watch::Receiver<bool>,
     // Kept: a closed channel means that the node stops.
     stop: watch::Sender<bool>,
@@ -122,14 +122,14 @@ impl Steps {
 
     /// One pass over the work rows, by a job that remembers no earlier one.
     pub async fn repair(&self) {
-        let mut repair = Repair::new(&self.shared, &Claims::default(), &self.running);
+        let mut repair = RepairJob::new(&self.shared, &BlobClaims::default(), &self.running);
         repair.turn(false).await.unwrap();
         repair.finish().await;
     }
 
     /// One pass of the walk over the blobs, from its cursor, by a job that remembers no earlier one.
     pub(crate) async fn replicate(&self) {
-        let mut walk = Walk::new(&self.shared, &Claims::default(), &self.running);
+        let mut walk = ReplicateJob::new(&self.shared, &BlobClaims::default(), &self.running);
         walk.turn(false).await.unwrap();
         walk.finish().await;
     }

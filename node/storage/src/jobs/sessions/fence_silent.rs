@@ -13,7 +13,7 @@ use raft_types::SessionId;
 use raft_types::commands::SealSession;
 use raft_types::current::{Command, Outcome, Rejection};
 
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError};
 
 #[derive(Default)]
@@ -28,7 +28,7 @@ impl Job for FenceSilent {
     const SCOPE: Scope = Scope::Leader("seal_silent");
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
-    async fn step(&mut self, Turn { shared, .. }: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         let Some(term) = shared.metadata.leading_term() else {
             return Ok(());
         };

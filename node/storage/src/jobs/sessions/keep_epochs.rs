@@ -1,6 +1,6 @@
 //! Closes and fences this session's epochs when they are used up.
 
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
 
 pub(crate) struct KeepEpochs;
@@ -13,7 +13,7 @@ impl Job for KeepEpochs {
         let _ = tokio::time::timeout(shared.times.tick, shared.epochs.changed()).await;
     }
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         Ok(turn.shared.epochs.advance().await?)
     }
 }

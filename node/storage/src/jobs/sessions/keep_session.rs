@@ -9,7 +9,7 @@ use raft_types::SessionId;
 use raft_types::records::{SealCause, SessionRecord};
 use tokio::sync::watch;
 
-use crate::jobs::scheduling::runner::{Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared, next_tick};
 use crate::metadata::Metadata;
 
@@ -60,7 +60,7 @@ impl Job for KeepSession {
         }
     }
 
-    async fn step(&mut self, turn: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         let session = turn.shared.metadata.session();
         // The session is already fenced, so this command is refused. The refusal marks the handle as fenced, which
         // aborts its uploads. If the command fails, they are refused when they commit.

@@ -8,7 +8,7 @@ use raft_machine::RecoveryHold;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::jobs::scheduling::runner::{self, Job, Scope, Turn};
+use crate::jobs::scheduling::runner::{self, Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, BackgroundTask, BackgroundTasks, JobError, LocalNodeStatus, StepError};
 use crate::testing::{Options, World};
 
@@ -143,7 +143,7 @@ impl Job for Panicking {
     const SCOPE: Scope = Scope::EveryNode("broken");
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
-    async fn step(&mut self, _: &mut Turn) -> Result<(), JobError> {
+    async fn step(&mut self, _: &mut JobContext) -> Result<(), JobError> {
         panic!("as planned")
     }
 }

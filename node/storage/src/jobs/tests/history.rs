@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use crate::jobs::JobTimes;
 use crate::jobs::history::History;
-use crate::jobs::scheduling::runner::{Job, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext};
 use crate::node_report::{About, DiskSpace, SpaceDemand};
 use crate::objects::BodyBudget;
 use crate::testing::{Options, TestBody, World, bytes, hit_limit};
@@ -31,7 +31,7 @@ fn bucket(world: &World) -> BucketId {
 async fn run(world: &World, job: &mut History) {
     tokio::time::sleep(Duration::from_millis(2)).await;
     let (_stop, stopped) = watch::channel(false);
-    let mut turn = Turn::new(world.jobs.shared.clone(), stopped);
+    let mut turn = JobContext::new(world.jobs.shared.clone(), stopped);
     job.step(&mut turn).await.unwrap();
 }
 

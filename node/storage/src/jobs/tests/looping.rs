@@ -15,7 +15,7 @@ use super::running_job::RunningJob;
 use crate::jobs::integrity::suspect::MarkSuspects;
 use crate::jobs::sessions::keep_session::SessionLost;
 use crate::jobs::{JobId, Jobs};
-use crate::replicas::Suspicion;
+use crate::replicas::SuspectReport;
 use crate::testing::{Options, TestBody, World, bytes, until};
 
 #[tokio::test]
@@ -109,7 +109,7 @@ async fn a_failed_report_leaves_status_without_another_report() {
         Some("an earlier failure".to_owned()),
     );
     let (reports, queue) = tokio::sync::mpsc::channel(1);
-    reports.try_send(Suspicion { blob, address }).unwrap();
+    reports.try_send(SuspectReport { blob, address }).unwrap();
     let job = RunningJob::start(&world, MarkSuspects { queue, next: None });
     until("a clean status", || async {
         match status.describe(0, 0).problems.pop() {

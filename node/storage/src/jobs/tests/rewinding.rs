@@ -14,13 +14,13 @@ use tokio::time::Instant;
 
 use crate::jobs::RestoreFloor;
 use crate::jobs::clocks::rewind_clock::RewindClusterTime;
-use crate::jobs::scheduling::runner::{Job, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext};
 use crate::testing::{World, bytes};
 
 /// Runs a step as if a rewind had been due for so many seconds. Returns cluster time.
 async fn step(world: &World, seconds: Option<u64>) -> MillisUtc {
     let (_stop, stopped) = watch::channel(false);
-    let mut turn = Turn::new(world.jobs.shared.clone(), stopped);
+    let mut turn = JobContext::new(world.jobs.shared.clone(), stopped);
     let due_since = seconds.map(|seconds| Instant::now() - Duration::from_secs(seconds));
     RewindClusterTime { due_since }.step(&mut turn).await.unwrap();
     queries::clock(&world.metadata.local()).unwrap()

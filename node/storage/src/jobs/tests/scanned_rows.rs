@@ -10,7 +10,7 @@ use node_common::names;
 use tokio::sync::watch;
 
 use crate::jobs::JobError;
-use crate::jobs::scheduling::runner::{Job, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext};
 use crate::jobs::scheduling::schedule::{Inputs, Registry, Schedule};
 use crate::testing::World;
 
@@ -63,6 +63,6 @@ pub(super) async fn rows_when_stepped<J: Job>(world: &World, build: fn(&Inputs) 
     rows
 }
 
-pub(super) fn turn(world: &World) -> Turn {
-    Turn::new(world.jobs.shared.clone(), watch::channel(false).1)
+pub(super) fn turn(world: &World) -> JobContext {
+    JobContext::new(world.jobs.shared.clone(), watch::channel(false).1)
 }

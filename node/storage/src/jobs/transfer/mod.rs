@@ -23,7 +23,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 
 use super::scheduling::progress::waited_since;
-use super::scheduling::runner::{Job, Scope, Turn};
+use super::scheduling::runner::{Job, JobContext, Scope};
 use super::{AfterRecovery, JobError, JobId, Shared, millis};
 use crate::jobs::next_tick;
 pub use original_check::{LOST_ORIGINAL, is_lost_original};
@@ -71,9 +71,9 @@ impl Job for Transfers {
 
     async fn step(
         &mut self,
-        Turn {
+        JobContext {
             shared, requested, ..
-        }: &mut Turn,
+        }: &mut JobContext,
     ) -> Result<(), JobError> {
         self.running.retain(|key, task| {
             if let Some(Ok(Some(counts))) = task.try_join_next() {
@@ -138,7 +138,7 @@ impl Job for Transfers {
         }
     }
 
-    async fn stand_by(&mut self, _: &mut Turn) -> Result<(), JobError> {
+    async fn stand_by(&mut self, _: &mut JobContext) -> Result<(), JobError> {
         self.running.clear();
         self.settled.clear();
         self.retries.clear();

@@ -19,7 +19,7 @@ use super::failed_keys::{FailedKeys, PhaseKey};
 use super::run::{POLL, Run, object_key};
 use crate::jobs::scheduling::retry_limits::{LAST_QUARTER, REFUSALS_PER_BACKOFF, affords_reread};
 use crate::objects::{RewriteError, with_backoff};
-use crate::replicas::Route;
+use crate::replicas::WriteRoute;
 
 /// Objects in flight.
 const CONCURRENCY: usize = 8;
@@ -251,7 +251,7 @@ impl Run {
         };
         let class = backends.policy().classes.default_of(&bucket.name);
         // The copy itself reports why it cannot be placed.
-        let route = Route::plan(backends, &view, &bucket.name, class, bytes);
+        let route = WriteRoute::plan(backends, &view, &bucket.name, class, bytes);
         let chosen = route.map(|route| route.first_choice()).unwrap_or_default();
         Ok(chosen
             .into_iter()

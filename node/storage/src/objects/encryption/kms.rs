@@ -19,7 +19,7 @@ use crate::objects::gateway::Gateway;
 use crate::objects::permissions::access::is_site_upload;
 use crate::objects::permissions::authorize::Guarded;
 use crate::objects::translate;
-use crate::objects::writes::put::BodyOf;
+use crate::objects::writes::put::WriteTarget;
 
 /// The named key of a version. `first` is its first blob, if that was looked up already.
 pub(crate) fn key_of(
@@ -249,7 +249,10 @@ impl Gateway {
     }
 
     /// The named key that a body's metadata asks for, or else the bucket's own key.
-    pub(crate) async fn body_encryption(&self, of: &BodyOf<'_>) -> Result<node_crypto::Encryption, Error> {
+    pub(crate) async fn body_encryption(
+        &self,
+        of: &WriteTarget<'_>,
+    ) -> Result<node_crypto::Encryption, Error> {
         let keys = &self.parts.keys;
         let Some((_, name)) = of.user_metadata.iter().find(|(entry, _)| entry == KMS_KEY) else {
             let encryption = keys.encryption(of.bucket, of.record).await;

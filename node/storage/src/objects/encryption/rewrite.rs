@@ -18,9 +18,9 @@ use crate::objects::reads::body::{decoding_memory, source_memory};
 use crate::objects::translate;
 use crate::objects::writes::copy_source::{ReadFailure, copy_source};
 use crate::objects::writes::footer::WriteFacts;
-use crate::objects::writes::put::BodyOf;
+use crate::objects::writes::put::WriteTarget;
 use crate::pace::Throttle;
-use crate::replicas::{PieceRead, PlaceError, ReadError, Route, WrittenBody};
+use crate::replicas::{PieceRead, PlaceError, ReadError, WriteRoute, WrittenBody};
 
 /// Whose share of the body memory rewrites use. Users cannot have an empty name.
 pub(crate) const USER: &str = "";
@@ -220,7 +220,7 @@ impl Gateway {
         body: impl VerifiedBody,
         extra_memory: u64,
     ) -> Result<WrittenBody, RewriteError> {
-        let route = match Route::plan(
+        let route = match WriteRoute::plan(
             &self.parts.backends,
             &self.parts.metadata.local(),
             &record.name,
@@ -250,7 +250,7 @@ impl Gateway {
         let user_metadata = translate::port_metadata(None, &object.metadata).user;
         // The copy of external content is ordered after its import.
         let read_index = object.version.index.saturating_sub(replaces.is_some().into());
-        let facts = BodyOf {
+        let facts = WriteTarget {
             bucket,
             record,
             key,

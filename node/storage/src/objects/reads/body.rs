@@ -21,7 +21,7 @@ use raft_trace::requester::Requester;
 use raft_types::BlobId;
 use raft_types::records::{BlobRecord, Content};
 
-use self::ahead::Ahead;
+use self::ahead::PrefetchedPiece;
 use crate::keys::{BucketKeys, KeySet};
 use crate::metadata::ReadGuard;
 use crate::metadata::{Metadata, RequestView};
@@ -88,7 +88,7 @@ struct Reading {
     pieces: VecDeque<PieceRead>,
     current: Option<PieceStream>,
     /// The pieces between `current` and `pieces`.
-    ahead: VecDeque<Ahead>,
+    ahead: VecDeque<PrefetchedPiece>,
     /// How many pieces to open ahead. Grows each time the read waits for a piece after its first, so a client that
     /// disconnects early or is slower than the backend causes few requests.
     window: Option<usize>,
@@ -264,7 +264,7 @@ impl Reading {
                 continue;
             }
             let next = self.ahead.pop_front();
-            if next.as_ref().is_none_or(Ahead::is_in_flight) {
+            if next.as_ref().is_none_or(PrefetchedPiece::is_in_flight) {
                 self.window = Some(
                     self.window
                         .map_or(0, |window| (window * 4).clamp(READ_AHEAD.0, READ_AHEAD.1)),
@@ -295,7 +295,7 @@ impl Reading {
     async fn read_ahead(&mut self, current: u64) -> Result<(), Error> {
         while !self.is_stepwise
             && self.ahead.len() < self.window.unwrap_or(0)
-            && current + self.ahead.iter().map(Ahead::length).sum::<u64>() <= READ_AHEAD_BYTES
+            && current + self.ahead.iter().map(PrefetchedPiece::length).sum::<u64>() <= READ_AHEAD_BYTES
         {
             self.refill().await?;
             let needed = self
@@ -309,7 +309,8 @@ impl Reading {
                 break;
             };
             let opening = self.begin(piece.clone());
-            self.ahead.push_back(Ahead::start(piece, opening, memory));
+            self.ahead
+                .push_back(PrefetchedPiece::start(piece, opening, memory));
         }
         Ok(())
     }

@@ -23,7 +23,7 @@ use crate::objects::transfers::external::External;
 use crate::objects::translate;
 
 /// A request for a version. It owns its parts, because a query may move it to another thread.
-pub(crate) struct Find {
+pub(crate) struct VersionQuery {
     pub(crate) gateway: Gateway,
     pub(crate) caller: Caller,
     pub(crate) request: FindObject,
@@ -32,14 +32,14 @@ pub(crate) struct Find {
 }
 
 #[expect(clippy::large_enum_variant, reason = "the large variant is the usual one")]
-pub(crate) enum Sought {
-    Seen(Seen),
+pub(crate) enum VersionLookup {
+    Seen(AuthorizedVersion),
     /// The bucket lacks the key, but a store may hold it. The error is for the case that none does.
     Unlisted(UsableBucket, Error),
 }
 
 /// A version on which the caller has the permission.
-pub(crate) struct Seen {
+pub(crate) struct AuthorizedVersion {
     pub(crate) guarded: Guarded,
     pub(crate) details: ObjectDetails,
     pub(crate) info: ObjectInfo,
@@ -59,8 +59,8 @@ struct Entry {
     content: Result<(), Error>,
 }
 
-impl Find {
-    pub(crate) fn run(&self, tables: &View) -> Result<Sought, Error> {
+impl VersionQuery {
+    pub(crate) fn run(&self, tables: &View) -> Result<VersionLookup, Error> {
         // Open the bucket. An alias shows it as it was at the position `at`.
         self.check_alias()?;
         let (guarded, at) = self
@@ -91,7 +91,7 @@ impl Find {
         // Describe the version. From here on, errors may reveal that it exists.
         entry.content?;
         self.describe(tables, guarded, &key, object, public_id, at)
-            .map(Sought::Seen)
+            .map(VersionLookup::Seen)
     }
 
     /// An alias shows one version of each key, and supports only some reads.
@@ -140,7 +140,7 @@ impl Find {
     }
 
     /// The bucket has no such entry. Only a caller with the permission may cause a request to a transfer's store.
-    fn missing(&self, guarded: Guarded, name: Option<VersionName>) -> Result<Sought, Error> {
+    fn missing(&self, guarded: Guarded, name: Option<VersionName>) -> Result<VersionLookup, Error> {
         let error = match name {
             Some(_) => Error::NoSuchVersion,
             None => Error::NoSuchKey { marker: None },
@@ -150,7 +150,7 @@ impl Find {
             && !matches!(name, Some(VersionName::Id(_)))
             && self.require(&self.caller, &guarded, None).is_ok();
         if may_import {
-            Ok(Sought::Unlisted(guarded.bucket, error))
+            Ok(VersionLookup::Unlisted(guarded.bucket, error))
         } else {
             Err(error)
         }
@@ -198,7 +198,7 @@ impl Find {
         object: ObjectRecord,
         public_id: VersionId,
         at: Option<VersionId>,
-    ) -> Result<Seen, Error> {
+    ) -> Result<AuthorizedVersion, Error> {
         let Self { gateway, caller, .. } = self;
         let bucket = &guarded.bucket;
 
@@ -229,7 +229,7 @@ impl Find {
         }
 
         let details = gateway.details(caller, &guarded, key.as_str(), &object, self.version.is_none());
-        Ok(Seen {
+        Ok(AuthorizedVersion {
             guarded,
             details,
             info,

@@ -8,7 +8,7 @@ use raft_types::records::{BlobRecord, ObjectRecord};
 use raft_types::{BlobId, BucketId, ObjectKey};
 
 use super::body::{ContentSource, ObjectBody, decoding_memory, source_memory};
-use super::find::{Find, Seen, Sought};
+use super::find::{AuthorizedVersion, VersionLookup, VersionQuery};
 use crate::metadata::RequestView;
 use crate::objects::encryption::customer_key::{self, ContentKey, Decryptor};
 use crate::objects::encryption::rewrite::StoredBody;
@@ -143,8 +143,8 @@ impl Gateway {
         request: FindObject,
         version: Option<VersionId>,
         permission: Permission,
-    ) -> Result<(RequestView, Seen), Error> {
-        let mut find = Find {
+    ) -> Result<(RequestView, AuthorizedVersion), Error> {
+        let mut find = VersionQuery {
             gateway: self.clone(),
             caller,
             request,
@@ -155,14 +155,14 @@ impl Gateway {
             let sought;
             (find, sought) = view.query(find, |view, find| find.run(view.tables())).await?;
             match sought {
-                Sought::Seen(seen) => return Ok((view, seen)),
-                Sought::Unlisted(bucket, _)
+                VersionLookup::Seen(seen) => return Ok((view, seen)),
+                VersionLookup::Unlisted(bucket, _)
                     if Box::pin(self.read_through(&view, &bucket, &find.request.key)).await? =>
                 {
                     // A transfer's store had the key, so a newer view has a row for it.
                     view = self.parts.metadata.view(self.parts.metadata.barrier()).await?;
                 }
-                Sought::Unlisted(_, error) => return Err(error),
+                VersionLookup::Unlisted(_, error) => return Err(error),
             }
         }
     }

@@ -19,7 +19,7 @@ use crate::objects::encryption::rewrite::RewriteError;
 use crate::objects::errors::{execute_failed, unavailable, unexpected};
 use crate::objects::gateway::Gateway;
 use crate::pace::Throttle;
-use crate::replicas::{PlaceError, Route};
+use crate::replicas::{PlaceError, WriteRoute};
 
 /// The bytes of a record that are kept free for its list of blobs.
 const BLOB_LIST: usize = 2048;
@@ -302,7 +302,7 @@ impl Source {
         }
         let parts = &self.gateway.parts;
         // Waiting for capacity would hold up the smaller objects.
-        let route = Route::plan(
+        let route = WriteRoute::plan(
             &parts.backends,
             &parts.metadata.local(),
             &state.bucket.name,

@@ -17,7 +17,7 @@ use crate::objects::translate;
 use crate::objects::writes::attributes::check_algorithm;
 use crate::objects::writes::storage_class::ChosenClass;
 use crate::objects::writes::wait_for_space::WantedSpace;
-use crate::replicas::Route;
+use crate::replicas::WriteRoute;
 
 /// A CreateMultipartUpload. It owns its fields, because a query may move it to another thread.
 struct CreateRequest {
@@ -30,7 +30,7 @@ struct CreateRequest {
 struct AcceptedCreate {
     bucket: UsableBucket,
     class: ChosenClass,
-    route: Route,
+    route: WriteRoute,
     attributes: ObjectAttributes,
     kms: Option<KmsEncryption>,
 }

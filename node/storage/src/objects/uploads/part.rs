@@ -19,9 +19,9 @@ use crate::objects::sites::standby;
 use crate::objects::translate;
 use crate::objects::writes::attributes::check_algorithm;
 use crate::objects::writes::footer::WriteFacts;
-use crate::objects::writes::put::BodyOf;
+use crate::objects::writes::put::WriteTarget;
 use crate::objects::writes::store::ClientWrite;
-use crate::replicas::{Route, WrittenBody};
+use crate::replicas::{WriteRoute, WrittenBody};
 
 /// An UploadPart without its body. It owns its fields, because a query may move it to another thread.
 struct PartRequest {
@@ -35,7 +35,7 @@ struct PartRequest {
 /// The result of the checks that precede the body.
 struct AcceptedPart {
     upload: OpenUpload,
-    route: Route,
+    route: WriteRoute,
     /// The order for the footer of a replicated version that arrives after a newer one.
     late_order: Option<OrderStamp>,
 }
@@ -163,7 +163,7 @@ impl PartRequest {
         ClientWrite {
             gateway: &self.gateway,
             user: self.caller.user(),
-            of: BodyOf {
+            of: WriteTarget {
                 bucket: bucket.id,
                 record: &bucket.record,
                 key: &target.key,

@@ -23,7 +23,7 @@ use crate::objects::gateway::Gateway;
 use crate::objects::permissions::authorize::{Basis, Guarded};
 use crate::objects::permissions::decision::{Decision, is_admin, own_policies_permit};
 use crate::objects::reads::alias;
-use crate::objects::reads::find::Seen;
+use crate::objects::reads::find::AuthorizedVersion;
 use crate::objects::translate;
 
 /// How often a change starts over because its version was replaced before the commit.
@@ -180,7 +180,7 @@ impl Gateway {
         view: RequestView,
         caller: &Caller,
         resource: &Resource,
-    ) -> Result<(RequestView, Seen), Error> {
+    ) -> Result<(RequestView, AuthorizedVersion), Error> {
         let request = FindObject {
             bucket: resource.bucket.clone(),
             key: resource.key.clone().ok_or(Error::Internal)?,
@@ -205,7 +205,7 @@ impl Gateway {
         let caller = caller.intending(Intent::Read(resource.version.as_ref()));
         let (
             view,
-            Seen {
+            AuthorizedVersion {
                 info,
                 record,
                 guarded,
@@ -264,7 +264,7 @@ impl Gateway {
         for _ in 0..ATTEMPTS {
             let (
                 seen_on,
-                Seen {
+                AuthorizedVersion {
                     info,
                     record,
                     guarded,

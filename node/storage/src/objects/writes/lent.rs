@@ -20,9 +20,9 @@ enum Returned<B> {
 }
 
 /// The part of a [`LentBody`] that the writer has not read.
-pub(crate) struct Remainder<B>(oneshot::Receiver<Returned<B>>);
+pub(crate) struct UnreadBody<B>(oneshot::Receiver<Returned<B>>);
 
-pub(crate) fn lend<B: VerifiedBody>(body: B) -> (LentBody<B>, Remainder<B>) {
+pub(crate) fn lend<B: VerifiedBody>(body: B) -> (LentBody<B>, UnreadBody<B>) {
     let (sender, receiver) = oneshot::channel();
     let lent = LentBody {
         length: body.length(),
@@ -30,10 +30,10 @@ pub(crate) fn lend<B: VerifiedBody>(body: B) -> (LentBody<B>, Remainder<B>) {
         received: 0,
         loan: Some((body, sender)),
     };
-    (lent, Remainder(receiver))
+    (lent, UnreadBody(receiver))
 }
 
-impl<B: VerifiedBody> Remainder<B> {
+impl<B: VerifiedBody> UnreadBody<B> {
     /// Succeeds once the whole body has arrived and is verified.
     pub(crate) async fn discard(self) -> Result<(), BodyError> {
         match self.0.await.map_err(|_| BodyError::Unread)? {

@@ -5,7 +5,7 @@ use raft_types::BackendId;
 
 use crate::node_report::SpaceDemand;
 use crate::objects::gateway::GatewayParts;
-use crate::replicas::{Eviction, Need, Space, max_headroom};
+use crate::replicas::{EvictionPlanner, EvictionTarget, Space, max_headroom};
 
 /// What is known of the free space of a demand's backends.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub(crate) enum FreeSpace {
     Capped,
 }
 
-pub(crate) struct Outlook {
+pub(crate) struct SpaceOutlook {
     /// The backends on which a replica would fit.
     pub(crate) backends: Vec<BackendId>,
     pub(crate) frees_metadata: bool,
@@ -27,7 +27,7 @@ pub(crate) struct Outlook {
     pub(crate) has_protected_history: bool,
 }
 
-impl Outlook {
+impl SpaceOutlook {
     /// Reads many rows.
     pub(crate) fn of(
         parts: &GatewayParts,
@@ -35,7 +35,7 @@ impl Outlook {
         fence: u64,
         free: FreeSpace,
     ) -> Result<Self, Fault> {
-        let eviction = Eviction::new(&parts.metadata, parts.incarnation, None)?;
+        let eviction = EvictionPlanner::new(&parts.metadata, parts.incarnation, None)?;
         let view = &eviction.view;
         let survey = parts.backends.survey(view)?;
         let capacity = parts.backends.capacity.load_full();
@@ -45,7 +45,7 @@ impl Outlook {
             has_protected_history: eviction.largest_protected().is_some(),
         };
         if demand.is_for_metadata() {
-            let need = Need::for_metadata(&survey, capacity.metadata_shortfall, fence);
+            let need = EvictionTarget::for_metadata(&survey, capacity.metadata_shortfall, fence);
             outlook.frees_metadata = eviction.can_free(&need)?;
             return Ok(outlook);
         }
@@ -76,7 +76,7 @@ impl Outlook {
                 FreeSpace::Settled => space.capacity,
                 FreeSpace::Exhausted | FreeSpace::Capped => space.capacity.min(space.used),
             };
-            let need = Need::on(&space, demand.bytes, 0, fence);
+            let need = EvictionTarget::on(&space, demand.bytes, 0, fence);
             if demand.bytes <= space.capacity && (is_releasing || eviction.can_free(&need)?) {
                 outlook.backends.push(backend.id);
             }

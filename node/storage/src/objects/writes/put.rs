@@ -32,10 +32,10 @@ use crate::objects::gateway::Gateway;
 use crate::objects::permissions::access::UsableBucket;
 use crate::objects::sites::standby;
 use crate::objects::translate;
-use crate::replicas::{BodyFacts, Route, WrittenBody};
+use crate::replicas::{BodyFacts, WriteRoute, WrittenBody};
 
 /// Whose bytes a body is.
-pub(crate) struct BodyOf<'a> {
+pub(crate) struct WriteTarget<'a> {
     pub(crate) bucket: BucketId,
     pub(crate) record: &'a BucketRecord,
     pub(crate) key: &'a ObjectKey,
@@ -61,7 +61,7 @@ struct Put {
 /// The result of the checks that precede the body.
 struct AcceptedPut {
     target: Target,
-    route: Route,
+    route: WriteRoute,
     attributes: ObjectAttributes,
     kms: Option<KmsEncryption>,
 }
@@ -213,7 +213,7 @@ impl Put {
         ClientWrite {
             gateway: &self.gateway,
             user: self.caller.user(),
-            of: BodyOf {
+            of: WriteTarget {
                 bucket: target.bucket.id,
                 record,
                 key: &target.key,
@@ -289,9 +289,9 @@ impl Gateway {
     pub(crate) async fn write_body<B: VerifiedBody>(
         &self,
         user: &Arc<str>,
-        of: &BodyOf<'_>,
+        of: &WriteTarget<'_>,
         body: B,
-        mut route: Route,
+        mut route: WriteRoute,
         prepaid: Option<Arc<Taken>>,
     ) -> Result<(WrittenBody, Encryption), WriteRefusal> {
         let encryption = self.body_encryption(of).await?;
@@ -330,7 +330,7 @@ impl Gateway {
         Ok((written.map_err(write_failed)?, shown))
     }
 
-    fn footer(&self, of: &BodyOf<'_>) -> FooterFacts {
+    fn footer(&self, of: &WriteTarget<'_>) -> FooterFacts {
         FooterFacts {
             cluster: node_crypto::ClusterId(self.parts.cluster.0),
             bucket: node_crypto::BucketId(of.bucket.0),
@@ -356,8 +356,8 @@ impl Gateway {
         bucket: &UsableBucket,
         class: StorageClass,
         length: u64,
-    ) -> Result<Route, Error> {
-        let draft = Route::draft(&self.parts.backends, tables, &bucket.record.name, class, length);
+    ) -> Result<WriteRoute, Error> {
+        let draft = WriteRoute::draft(&self.parts.backends, tables, &bucket.record.name, class, length);
         draft.map_err(|error| place_failed(error).into())
     }
 

@@ -30,11 +30,11 @@ use raft_types::records::StorageClass;
 
 use super::buffered::BufferedBody;
 use super::lent::lend;
-use super::put::BodyOf;
+use super::put::WriteTarget;
 use super::wait_for_space::MissingHeadroom;
 use crate::objects::errors::{WriteRefusal, available_backends_full, freeing_space, place_failed};
 use crate::objects::gateway::Gateway;
-use crate::replicas::{Route, WrittenBody};
+use crate::replicas::{WriteRoute, WrittenBody};
 
 /// The written blobs, and the encryption that the response reports.
 pub(super) type Stored = (WrittenBody, Encryption);
@@ -43,7 +43,7 @@ pub(super) type Stored = (WrittenBody, Encryption);
 pub(crate) struct ClientWrite<'a> {
     pub(crate) gateway: &'a Gateway,
     pub(crate) user: &'a Arc<str>,
-    pub(crate) of: BodyOf<'a>,
+    pub(crate) of: WriteTarget<'a>,
     pub(crate) length: u64,
     pub(crate) class: StorageClass,
     /// The backends of a part's upload.
@@ -62,7 +62,7 @@ pub(super) enum WriteMode {
 
 impl ClientWrite<'_> {
     /// Stores the body. `route` is a [draft](Route::draft), which may lack backends.
-    pub(crate) async fn store(&self, body: impl VerifiedBody, route: Route) -> Result<Stored, Error> {
+    pub(crate) async fn store(&self, body: impl VerifiedBody, route: WriteRoute) -> Result<Stored, Error> {
         let mode = self.choose_mode(&route).await?;
         match mode {
             WriteMode::Stream { may_wait } => {
@@ -101,7 +101,7 @@ impl ClientWrite<'_> {
     pub(super) async fn write_once(
         &self,
         body: impl VerifiedBody,
-        mut route: Route,
+        mut route: WriteRoute,
         memory: Option<Arc<Taken>>,
         fence: Option<u64>,
     ) -> Result<Stored, WriteRefusal> {

@@ -2,8 +2,8 @@
 //!
 //! A write asks for space with a *demand*, which its node reports to the leader. The leader then collects garbage early
 //! and evicts history. The demand's *fence* is the log index at which it arose: no version removed later is evicted for
-//! it. The node estimates from its own state what the leader can free (the [`Outlook`]), and a demand that would help is
-//! a *prospect*. *Headroom* is the free space that is kept ahead of the next writes.
+//! it. The node estimates from its own state what the leader can free (the [`SpaceOutlook`]), and a demand that would
+//! help is a *prospect*. *Headroom* is the free space that is kept ahead of the next writes.
 //!
 //! # States
 //!
@@ -31,7 +31,7 @@
 //!   gets 503 `SlowDown`.
 //! - Too little can be freed: the write goes on with the route as it is, which gives fewer replicas or a refusal. The 507
 //!   mentions a provider's cap or protected history if one of them may be the cause ([`WantedSpace::after_refusal`]).
-//! - The request is dropped: its [`Waiter`] withdraws the demand.
+//! - The request is dropped: its [`SpaceWaiter`] withdraws the demand.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,15 +45,15 @@ use raft_types::{BackendId, BucketId, BucketName};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::buffered::BufferedBody;
-use super::lent::Remainder;
-use super::outlook::{FreeSpace, Outlook};
+use super::lent::UnreadBody;
+use super::outlook::{FreeSpace, SpaceOutlook};
 use super::store::{ClientWrite, Stored, WriteMode};
 use crate::node_report::SpaceDemand;
 use crate::objects::errors::{
     SpaceCause, SpaceRefusal, WriteRefusal, freeing_space, place_failed, state_fault,
 };
 use crate::objects::gateway::Gateway;
-use crate::replicas::{Route, Waiter, WrittenBody};
+use crate::replicas::{SpaceWaiter, WriteRoute, WrittenBody};
 
 /// Longer than garbage must age on a full backend, and shorter than the usual client timeout of a minute.
 const LONGEST_WAIT: Duration = Duration::from_secs(45);
@@ -80,7 +80,7 @@ pub(super) struct MissingHeadroom {
 
 impl MissingHeadroom {
     /// `None` if the write leaves enough headroom.
-    pub(super) fn of(route: &Route, bucket: BucketId) -> Option<Self> {
+    pub(super) fn of(route: &WriteRoute, bucket: BucketId) -> Option<Self> {
         Some(Self {
             demand: route.lack_of_headroom(bucket, 1)?,
             possible_replicas: route.possible_replicas(),
@@ -91,7 +91,7 @@ impl MissingHeadroom {
 
 impl ClientWrite<'_> {
     /// Decides how to handle the body, without reading it or raising a demand.
-    pub(super) async fn choose_mode(&self, route: &Route) -> Result<WriteMode, Error> {
+    pub(super) async fn choose_mode(&self, route: &WriteRoute) -> Result<WriteMode, Error> {
         // Waiting is futile unless the jobs that free space run. Some clients write empty directory markers while they
         // delete, so those cost history only to avoid a refusal.
         let demands = &self.gateway.parts.backends.demands;
@@ -120,7 +120,7 @@ impl ClientWrite<'_> {
     }
 
     /// The memory to buffer the body and then to write it. Waiting writes leave half of the budget to other requests.
-    fn buffer_memory(&self, route: &Route) -> Option<Taken> {
+    fn buffer_memory(&self, route: &WriteRoute) -> Option<Taken> {
         if self.length > LARGEST_BUFFER {
             return None;
         }
@@ -165,7 +165,7 @@ impl ClientWrite<'_> {
     /// Waits for space for a body that cannot be kept. The source of a copy is not read: its bytes are known to exist.
     pub(super) async fn prepare_retry(
         &self,
-        body: Remainder<impl VerifiedBody>,
+        body: UnreadBody<impl VerifiedBody>,
         refused: Option<SpaceDemand>,
     ) -> Result<(), Error> {
         if self.of.source_memory > 0 {
@@ -215,7 +215,7 @@ pub(crate) struct WantedSpace<'a> {
 
 impl WantedSpace<'_> {
     /// Checks the draft of a request without a body, which demands space only to avoid a refusal.
-    pub(crate) async fn admit(&self, draft: Route) -> Result<Route, Error> {
+    pub(crate) async fn admit(&self, draft: WriteRoute) -> Result<WriteRoute, Error> {
         if draft.check().is_err() && self.gateway.parts.backends.demands.are_served() {
             return Box::pin(self.route(None)).await;
         }
@@ -225,7 +225,7 @@ impl WantedSpace<'_> {
 
     /// Demands the space, waits for it, and returns a checked route.
     /// The demand of a write that a backend has `refused` is raised even if the reported usage shows space.
-    async fn route(&self, refused: Option<SpaceDemand>) -> Result<Route, Error> {
+    async fn route(&self, refused: Option<SpaceDemand>) -> Result<WriteRoute, Error> {
         let _timer = wait_for(Cause::Space);
         let waiter = self.arrive();
         let deadline = Instant::now() + LONGEST_WAIT;
@@ -239,14 +239,14 @@ impl WantedSpace<'_> {
     }
 
     /// Counts the body as received, and returns the waiter for its demands, which are fenced at the applied index.
-    fn arrive(&self) -> Waiter<'_> {
+    fn arrive(&self) -> SpaceWaiter<'_> {
         let demands = &self.gateway.parts.backends.demands;
         demands.count_received(self.bucket, self.length);
         demands.waiter(self.applied())
     }
 
     /// Returns a route once waiting cannot improve it, or at the deadline if the policy accepts it.
-    async fn wait(&self, waiter: &Waiter<'_>, deadline: Instant) -> Result<Route, Error> {
+    async fn wait(&self, waiter: &SpaceWaiter<'_>, deadline: Instant) -> Result<WriteRoute, Error> {
         let mut next_outlook = Instant::now();
         let mut settled_at = Instant::now() + SETTLES_WITHIN;
         loop {
@@ -286,7 +286,7 @@ impl WantedSpace<'_> {
     /// The demand that is worth waiting for, if any.
     async fn prospect(
         &self,
-        route: &Route,
+        route: &WriteRoute,
         fence: u64,
         free: FreeSpace,
     ) -> Result<Option<SpaceDemand>, Error> {
@@ -360,17 +360,17 @@ impl WantedSpace<'_> {
         Err(refusal.into())
     }
 
-    async fn outlook(&self, demand: SpaceDemand, fence: u64, free: FreeSpace) -> Result<Outlook, Error> {
+    async fn outlook(&self, demand: SpaceDemand, fence: u64, free: FreeSpace) -> Result<SpaceOutlook, Error> {
         let parts = Arc::clone(&self.gateway.parts);
-        let outlook = raft_time::spawn_blocking(move || Outlook::of(&parts, &demand, fence, free));
+        let outlook = raft_time::spawn_blocking(move || SpaceOutlook::of(&parts, &demand, fence, free));
         outlook.await.map_err(|_| Error::Internal)?.map_err(state_fault)
     }
 
     /// An unchecked route from this node's current state.
-    fn draft(&self) -> Result<Route, Error> {
+    fn draft(&self) -> Result<WriteRoute, Error> {
         let parts = &self.gateway.parts;
         let tables = parts.metadata.local();
-        let draft = Route::draft(&parts.backends, &tables, self.name, self.class, self.length);
+        let draft = WriteRoute::draft(&parts.backends, &tables, self.name, self.class, self.length);
         draft.map_err(|error| place_failed(error).into())
     }
 

@@ -9,10 +9,15 @@ use api_s3::port::Error;
 use node_backend::Taken;
 
 use crate::objects::gateway::Gateway;
-use crate::replicas::{FailoverMemory, Route, WriteMemory};
+use crate::replicas::{FailoverMemory, WriteMemory, WriteRoute};
 
 /// For a buffered body, whose reservation already covers the write.
-pub(crate) fn prepaid(gateway: &Gateway, taken: Arc<Taken>, length: u64, route: &mut Route) -> WriteMemory {
+pub(crate) fn prepaid(
+    gateway: &Gateway,
+    taken: Arc<Taken>,
+    length: u64,
+    route: &mut WriteRoute,
+) -> WriteMemory {
     route.replay_bytes = gateway.parts.writer.prepaid_replay(length);
     without_loan(taken)
 }
@@ -24,7 +29,7 @@ pub(crate) async fn reserve(
     user: &Arc<str>,
     length: u64,
     source_memory: u64,
-    route: &mut Route,
+    route: &mut WriteRoute,
 ) -> Result<WriteMemory, Error> {
     let writer = &gateway.parts.writer;
     let budget = &gateway.parts.budget;

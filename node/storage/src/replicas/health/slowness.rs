@@ -68,7 +68,7 @@ impl DiskCondition {
 
     /// Completes if a request that starts now should stop waiting for this disk.
     pub(crate) async fn until_slow(&self) {
-        Stall::default()
+        StallTimer::default()
             .unless(|| self.suspect(), std::future::pending::<()>())
             .await;
     }
@@ -76,9 +76,9 @@ impl DiskCondition {
 
 /// The time that one request has waited for a disk, beyond what its bytes excuse.
 #[derive(Debug, Default)]
-pub(crate) struct Stall(Duration);
+pub(crate) struct StallTimer(Duration);
 
-impl Stall {
+impl StallTimer {
     pub(crate) fn add(&mut self, waited: Duration) {
         self.0 += waited;
     }

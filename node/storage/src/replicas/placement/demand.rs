@@ -26,7 +26,7 @@ pub(crate) fn max_headroom(capacity: u64) -> u64 {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Demands {
+pub(crate) struct DemandRegistry {
     state: Mutex<State>,
     are_served: AtomicBool,
 }
@@ -42,13 +42,13 @@ struct State {
 }
 
 /// A write whose body has arrived. Its demand is reported until it is dropped.
-pub(crate) struct Waiter<'a> {
-    demands: &'a Demands,
+pub(crate) struct SpaceWaiter<'a> {
+    demands: &'a DemandRegistry,
     number: u64,
     pub(crate) fence: u64,
 }
 
-impl Waiter<'_> {
+impl SpaceWaiter<'_> {
     pub(crate) fn demand(&self, space: SpaceDemand) {
         let demand = Demand {
             space,
@@ -59,13 +59,13 @@ impl Waiter<'_> {
     }
 }
 
-impl Drop for Waiter<'_> {
+impl Drop for SpaceWaiter<'_> {
     fn drop(&mut self) {
         self.demands.state.lock().waiting.remove(&self.number);
     }
 }
 
-impl Demands {
+impl DemandRegistry {
     /// Lets writes wait for space, which is futile unless jobs run on their own.
     pub(crate) fn start_serving(&self) {
         self.are_served.store(true, Ordering::Relaxed);
@@ -75,10 +75,10 @@ impl Demands {
         self.are_served.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn waiter(&self, fence: u64) -> Waiter<'_> {
+    pub(crate) fn waiter(&self, fence: u64) -> SpaceWaiter<'_> {
         let mut state = self.state.lock();
         state.last_waiter += 1;
-        Waiter {
+        SpaceWaiter {
             demands: self,
             number: state.last_waiter,
             fence,

@@ -4,11 +4,12 @@
 //! lacks space runs a shorter plan as an estimate, to decide whether waiting for the leader can help.
 //!
 //! # States of a plan
-//! A `Need` states the bytes that are *required*, and the bytes that are *wanted*, which include headroom.
+//! An `EvictionTarget` states the bytes that are *required*, and the bytes that are *wanted*, which include headroom.
 //! 1. Each bucket with history queues its oldest removal, by tier and then by time. The tiers are expired history, the
 //!    history of the buckets that write the most, and all other history.
 //! 2. The plan takes the first entry, counts the bytes that it would free, and queues that bucket's next removal. If
-//!    bytes were freed, the bucket's `Cut` moves past the entry. A deleted bucket's last entry is its open uploads.
+//!    bytes were freed, the bucket's `HistoryCut` moves past the entry. A deleted bucket's last entry is its open
+//!    uploads.
 //! 3. The plan ends with the wanted bytes, an empty queue or its row limit. It also ends before the last tier if the
 //!    writing buckets have lost history and it has the required bytes: other buckets then do not pay for the headroom.
 //!
@@ -51,11 +52,11 @@ const ROWS_PER_ESTIMATE: usize = 2_000;
 const ROW_BYTES: u64 = 512;
 
 /// The cut of each bucket that loses history.
-pub(crate) type Cuts = BTreeMap<BucketId, Cut>;
+pub(crate) type HistoryCuts = BTreeMap<BucketId, HistoryCut>;
 
 /// How far a bucket's history is evicted. A greater cut takes more.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Cut {
+pub(crate) struct HistoryCut {
     /// Removals from this time on stay.
     pub(crate) before: MillisUtc,
     last_millisecond: LastMillisecond,
@@ -70,7 +71,7 @@ enum LastMillisecond {
     All,
 }
 
-impl Cut {
+impl HistoryCut {
     /// The command for a cut that spares some removals of its last millisecond. `None` if it spares none, so that
     /// expiring by time does the same.
     pub(crate) fn partial(&self, view: &View) -> Result<Option<EvictHistory>, Fault> {
@@ -82,7 +83,7 @@ impl Cut {
 }
 
 /// Keeps the greater of a bucket's cuts.
-pub(crate) fn extend_cut(cuts: &mut Cuts, bucket: BucketId, cut: Cut) {
+pub(crate) fn extend_cut(cuts: &mut HistoryCuts, bucket: BucketId, cut: HistoryCut) {
     let known = cuts.entry(bucket).or_default();
     if cut > *known {
         *known = cut;
@@ -110,7 +111,7 @@ fn has_later_in_millisecond(view: &View, removal: &RemovalKey) -> Result<bool, F
 enum Tier {
     /// Already outside its bucket's window.
     Expired,
-    /// Of a bucket in [`Eviction::writers`].
+    /// Of a bucket in [`EvictionPlanner::writers`].
     Writing,
     Other,
 }
@@ -128,7 +129,7 @@ struct NextRemoval {
 }
 
 /// The bytes to gain from history.
-pub(crate) struct Need {
+pub(crate) struct EvictionTarget {
     /// The backend whose files count. `None` if only rows do.
     backend: Option<BackendId>,
     /// The metadata bytes that each version counts for, in addition to its files on the backend.
@@ -141,7 +142,7 @@ pub(crate) struct Need {
     fence: u64,
 }
 
-impl Need {
+impl EvictionTarget {
     /// The need for `bytes` and `headroom` to fit on a backend once its garbage is deleted.
     pub(crate) fn on(space: &Space, bytes: u64, headroom: u64, fence: u64) -> Self {
         Self {
@@ -173,7 +174,7 @@ impl Need {
 /// The history that a plan evicts.
 #[derive(Default)]
 pub(crate) struct EvictionPlan {
-    pub(crate) cuts: Cuts,
+    pub(crate) cuts: HistoryCuts,
     /// The bytes that the cuts free.
     pub(crate) bytes: u64,
     /// The rows that count against the row limit.
@@ -189,7 +190,7 @@ enum PlanPurpose {
 }
 
 /// Plans evictions from one view of the state.
-pub(crate) struct Eviction {
+pub(crate) struct EvictionPlanner {
     pub(crate) view: View,
     /// The buckets whose history goes first.
     pub(crate) writers: BTreeSet<BucketId>,
@@ -206,7 +207,7 @@ pub(crate) struct Eviction {
     purpose: PlanPurpose,
 }
 
-impl Eviction {
+impl EvictionPlanner {
     /// Reads the local state. `stopped` is the history job's stop signal, or `None` for a request's estimate.
     pub(crate) fn new(
         metadata: &Metadata,
@@ -257,7 +258,7 @@ impl Eviction {
     }
 
     /// Estimates whether the history that may go has the required bytes.
-    pub(crate) fn can_free(&self, need: &Need) -> Result<bool, Fault> {
+    pub(crate) fn can_free(&self, need: &EvictionTarget) -> Result<bool, Fault> {
         let sample = self.plan(need)?;
         if sample.bytes >= need.required || sample.examined < ROWS_PER_ESTIMATE {
             return Ok(sample.bytes >= need.required);
@@ -272,7 +273,7 @@ impl Eviction {
     }
 
     /// The cuts that free the wanted bytes, or as many as possible.
-    pub(crate) fn plan(&self, need: &Need) -> Result<EvictionPlan, Fault> {
+    pub(crate) fn plan(&self, need: &EvictionTarget) -> Result<EvictionPlan, Fault> {
         // Queue the oldest entry of each bucket.
         let mut queue = CandidateQueue::new();
         for (bucket, record) in self
@@ -324,7 +325,7 @@ impl Eviction {
             // An entry that frees nothing goes only if a later one of its bucket does.
             if plan.bytes > earlier_bytes {
                 let before = time.plus_millis(1);
-                let cut = Cut {
+                let cut = HistoryCut {
                     before,
                     last_millisecond,
                 };
@@ -339,7 +340,7 @@ impl Eviction {
     fn count_uploads(
         &self,
         bucket: BucketId,
-        need: &Need,
+        need: &EvictionTarget,
         dropped: &mut DroppedReferences,
         plan: &mut EvictionPlan,
     ) -> Result<(), Fault> {
@@ -363,7 +364,7 @@ impl Eviction {
     }
 
     /// Whether the plan may examine another row. Only an estimate is limited before it has the required bytes.
-    fn may_continue(&self, plan: &EvictionPlan, need: &Need) -> bool {
+    fn may_continue(&self, plan: &EvictionPlan, need: &EvictionTarget) -> bool {
         let PlanPurpose::Evict { stopped } = &self.purpose else {
             return plan.examined < ROWS_PER_ESTIMATE;
         };

@@ -22,7 +22,7 @@ use super::disk_weights::{DiskOrder, DiskWeights, seed_for};
 use super::size_limit::largest_replica;
 use crate::replicas::attached::{AttachedBackend, Backends};
 use crate::replicas::write::claim::Claim;
-use crate::replicas::write::destination::{BeginError, Destination};
+use crate::replicas::write::destination::{BeginError, UnsentAttempt};
 use crate::replicas::write::epoch::Epochs;
 use crate::replicas::write::writer::REPLAY;
 
@@ -30,7 +30,7 @@ pub(crate) use check::PlaceError;
 
 /// A snapshot of the backends taken when a request was accepted, minus those that have failed during the request.
 #[derive(Debug)]
-pub struct Route {
+pub struct WriteRoute {
     backends: Arc<Backends>,
     candidates: Vec<Candidate>,
     excluded: Vec<BackendId>,
@@ -94,7 +94,7 @@ fn favour(local: &mut Candidate) {
     local.quota = local.quota.map(|quota| quota.saturating_sub(lead));
 }
 
-impl Route {
+impl WriteRoute {
     /// The route of a body of `bytes` bytes.
     ///
     /// # Errors
@@ -400,7 +400,7 @@ impl Route {
         backend: Arc<AttachedBackend>,
         blob: BlobId,
         stored: u64,
-    ) -> Result<Destination, BeginError> {
+    ) -> Result<UnsentAttempt, BeginError> {
         let id = backend.id;
         let has_quota = self.backends.quotas().limit(backend.backend.name()).is_some();
         let bytes = if has_quota { stored + self.to_come } else { stored };
@@ -416,7 +416,7 @@ impl Route {
         if claim.left() > 0 {
             self.claims.push(claim);
         }
-        Destination::of(backend, ticket, &physical, stored)
+        UnsentAttempt::of(backend, ticket, &physical, stored)
     }
 
     /// Gives a backend nothing more of this body, except through a retry.

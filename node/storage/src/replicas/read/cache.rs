@@ -51,7 +51,7 @@ pub struct ReadCache {
 }
 
 /// The bytes of an entry.
-pub(crate) struct Cached {
+pub(crate) struct CachedRange {
     pub(crate) bytes: Bytes,
     /// Whether this read got them without a request to a backend.
     pub(super) is_hit: bool,
@@ -136,7 +136,7 @@ impl ReadCache {
     }
 
     /// The bytes of `key` if they are in memory, by themselves or as a part of their whole blob of `size` bytes.
-    pub(super) fn in_memory(&self, key: &CacheKey, size: u64) -> Option<Cached> {
+    pub(super) fn in_memory(&self, key: &CacheKey, size: u64) -> Option<CachedRange> {
         let bytes = match self.memory.get(&CacheKey {
             range: 0..size,
             ..*key
@@ -145,7 +145,7 @@ impl ReadCache {
             None => self.memory.get(key)?.value().clone(),
         };
         metrics::counter!(names::CACHE_HITS).increment(1);
-        Some(Cached { bytes, is_hit: true })
+        Some(CachedRange { bytes, is_hit: true })
     }
 
     /// Loads an entry with `fill`, once for all concurrent callers. `None` if that fails or there is no memory for it.
@@ -154,7 +154,7 @@ impl ReadCache {
         key: &CacheKey,
         is_encrypted: bool,
         fill: impl FnOnce(Fill) -> F + Send + 'static,
-    ) -> Option<Cached> {
+    ) -> Option<CachedRange> {
         let has_fetched = Arc::new(AtomicBool::new(false));
         let load = {
             let key = key.clone();
@@ -204,7 +204,7 @@ impl ReadCache {
         metrics::counter!(names::CACHE_MISSES).increment(entry.is_none().into());
         metrics::gauge!(names::CACHE_SIZE).set(self.memory.usage() as f64);
         metrics::gauge!(names::CACHE_ENTRIES).set(self.memory.entries() as f64);
-        Some(Cached {
+        Some(CachedRange {
             bytes: entry?.value().clone(),
             is_hit,
         })
@@ -264,7 +264,7 @@ mod tests {
         }
     }
 
-    async fn read(cache: &ReadCache, number: u8, is_encrypted: bool) -> Option<Cached> {
+    async fn read(cache: &ReadCache, number: u8, is_encrypted: bool) -> Option<CachedRange> {
         let fill = move |fill| async move {
             let plaintext = vec![number; ENTRY as usize];
             Some(match fill {

@@ -14,7 +14,7 @@
 //!
 //! # Invariant
 //! The stream returns only verified bytes, in order, and returns `None` only after the whole range. Every byte is
-//! returned once, unless the caller rewinds. A read changes no metadata: it only reports a `Suspicion`, which a job
+//! returned once, unless the caller rewinds. A read changes no metadata: it only reports a `SuspectReport`, which a job
 //! follows up.
 //!
 //! # Failures
@@ -62,7 +62,7 @@ use super::cache::ReadCache;
 use super::hedge::HedgeBudget;
 use super::pieces::{OpenError, PieceOpener, PieceRead};
 use crate::replicas::attached::{AttachedBackend, Backends};
-use crate::replicas::health::slowness::Stall;
+use crate::replicas::health::slowness::StallTimer;
 
 /// Capacity of the queue of suspect replicas to report. An overflow indicates a failing backend or node, for which
 /// more per-replica reports add nothing.
@@ -73,7 +73,7 @@ const CACHED_PIECE: usize = 256 << 10;
 
 /// A report that a replica may be missing or corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Suspicion {
+pub struct SuspectReport {
     /// The blob.
     pub blob: BlobId,
     /// The replica.
@@ -86,7 +86,7 @@ pub struct BlobReader {
     cluster: ClusterId,
     incarnations: Vec<Incarnation>,
     pub(crate) backends: Arc<Backends>,
-    suspicions: mpsc::Sender<Suspicion>,
+    suspicions: mpsc::Sender<SuspectReport>,
     cache: Option<ReadCache>,
     /// `None` if reads are not hedged.
     pub(super) hedges: Option<HedgeBudget>,
@@ -105,7 +105,7 @@ pub struct PieceStream {
     stepwise: StepwiseState,
     recording: Recording,
     /// How long the read has waited for the bodies of whole replicas.
-    stall: Stall,
+    stall: StallTimer,
     /// The cause to report if every candidate fails.
     last_error: Option<ReplicaError>,
 }
@@ -172,7 +172,7 @@ impl BlobReader {
         cluster: ClusterId,
         incarnations: Vec<Incarnation>,
         backends: Arc<Backends>,
-    ) -> (Self, mpsc::Receiver<Suspicion>) {
+    ) -> (Self, mpsc::Receiver<SuspectReport>) {
         let (suspicions, receiver) = mpsc::channel(SUSPICION_QUEUE);
         (
             Self {
@@ -231,7 +231,7 @@ impl BlobReader {
             candidates,
             retries: RetryAllowance::default(),
             stepwise: StepwiseState::default(),
-            stall: Stall::default(),
+            stall: StallTimer::default(),
             last_error: None,
         })
     }
@@ -282,7 +282,7 @@ impl BlobReader {
     /// Reports a suspect replica. Drops the report if the queue is full.
     pub(crate) fn suspect(&self, blob: BlobId, address: AttemptAddress) {
         metrics::counter!("s3o_replicas_suspected_total").increment(1);
-        let _ = self.suspicions.try_send(Suspicion { blob, address });
+        let _ = self.suspicions.try_send(SuspectReport { blob, address });
     }
 }
 

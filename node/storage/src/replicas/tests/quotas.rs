@@ -13,7 +13,7 @@ use raft_types::current::{Command, Outcome};
 use raft_types::records::DrainGoal;
 use raft_types::{BlobId, Digest};
 
-use crate::replicas::{Discards, EpochLimits, Epochs, EpochsError, Ticket};
+use crate::replicas::{AttemptTicket, DiscardQueue, EpochLimits, Epochs, EpochsError};
 use crate::testing::{Fate, Options, TestBody, World, bytes, hit_limit};
 
 const QUOTA: u64 = 100_000;
@@ -58,7 +58,7 @@ async fn assert_refused_unread(world: &World, length: usize) {
 }
 
 /// Begins an attempt on the first backend, as a job does.
-async fn begin(world: &World, epochs: &Arc<Epochs>, stored: u64) -> Result<Ticket, EpochsError> {
+async fn begin(world: &World, epochs: &Arc<Epochs>, stored: u64) -> Result<AttemptTicket, EpochsError> {
     let begun = epochs.begin(BlobId([7; 16]), world.backends[0].id, stored).await;
     begun.map(|(ticket, _)| ticket)
 }
@@ -73,21 +73,21 @@ async fn assert_room_is(world: &World, room: u64) {
 }
 
 /// Another holder of a portion, of which one attempt of 1,000 bytes is under way.
-async fn other_holder(world: &World) -> (Arc<Epochs>, Ticket) {
+async fn other_holder(world: &World) -> (Arc<Epochs>, AttemptTicket) {
     let other = Arc::new(Epochs::new(
         world.metadata.clone(),
         world.identity.cluster,
         world.identity.incarnation,
         EpochLimits::default(),
         world.attached.quotas().clone(),
-        Discards::new().sender(),
+        DiscardQueue::new().sender(),
     ));
     let ticket = begin(world, &other, 1_000).await.unwrap();
     assert!(used_and_reserved(world).1 > 1_000, "it holds something to spare");
     (other, ticket)
 }
 
-async fn finish_with(world: World, other: &Epochs, ticket: Ticket) {
+async fn finish_with(world: World, other: &Epochs, ticket: AttemptTicket) {
     ticket.withdraw();
     other.rotate();
     other.advance().await.unwrap();

@@ -3,12 +3,12 @@
 use raft_types::BlobId;
 use raft_types::records::DeathCause;
 
-use crate::replicas::Ticket;
+use crate::replicas::AttemptTicket;
 use crate::replicas::write::ticket::DISCARD_QUEUE;
 use crate::testing::World;
 
 /// A ticket for an attempt of which bytes lie on the backend.
-async fn ticket(world: &World, blob: u8) -> Ticket {
+async fn ticket(world: &World, blob: u8) -> AttemptTicket {
     let backend = &world.backends[0];
     let blob = BlobId([blob; 16]);
     let (ticket, physical) = world.epochs.begin(blob, backend.id, 3).await.unwrap();

@@ -9,17 +9,17 @@ use raft_types::current::{Command, Outcome, Rejection};
 use tokio::time::timeout;
 
 use super::commit::commit_then;
-use super::fanout::{Finished, PATIENCE};
+use super::fanout::{FanOutResult, PATIENCE};
 use super::put_task::PutTask;
-use super::ticket::Ticket;
+use super::ticket::AttemptTicket;
 use crate::metadata::Metadata;
 use crate::telemetry::copies;
 
 /// All attempts listed in a [`Written`]. Dropping this discards them.
 #[derive(Debug, Default)]
-pub struct Attempts {
+pub struct BodyAttempts {
     /// The tickets of the finished attempts.
-    tickets: Vec<Ticket>,
+    tickets: Vec<AttemptTicket>,
     short: Vec<UnderReplicatedBlob>,
 }
 
@@ -32,10 +32,10 @@ struct UnderReplicatedBlob {
     running: Vec<PutTask>,
 }
 
-impl Attempts {
+impl BodyAttempts {
     /// Takes ownership of the attempts of `blob`, and records them and the blob in `written`.
-    pub(crate) fn enter(&mut self, written: &mut Written, mut blob: NewBlob, finished: Finished) {
-        let Finished {
+    pub(crate) fn enter(&mut self, written: &mut Written, mut blob: NewBlob, finished: FanOutResult) {
+        let FanOutResult {
             verified,
             failed,
             running,

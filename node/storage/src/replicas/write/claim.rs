@@ -5,20 +5,20 @@ use std::sync::Arc;
 use raft_types::BackendId;
 
 use super::epoch::EpochInUse;
-use super::ticket::InFlight;
+use super::ticket::EpochGuard;
 
 /// Bytes claimed from an epoch's reservation. The epoch is not fenced while the claim exists. Dropping the claim
 /// releases the bytes that no attempt has taken.
 #[derive(Debug)]
 pub(crate) struct Claim {
-    epoch: InFlight,
+    epoch: EpochGuard,
     backend: BackendId,
     bytes: u64,
     has_begun: bool,
 }
 
 impl Claim {
-    pub(crate) fn new(epoch: InFlight, backend: BackendId, bytes: u64) -> Self {
+    pub(crate) fn new(epoch: EpochGuard, backend: BackendId, bytes: u64) -> Self {
         Self {
             epoch,
             backend,

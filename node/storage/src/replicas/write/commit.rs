@@ -7,7 +7,7 @@ use raft_trace::timings::{Cause, wait_for};
 use raft_types::current::{Command, Outcome};
 use tokio::sync::oneshot;
 
-use super::ticket::Ticket;
+use super::ticket::AttemptTicket;
 use crate::metadata::{Metadata, commit_span};
 
 /// Executes `command` in a separate task that continues if the client disconnects. Otherwise the outcome would never
@@ -19,7 +19,7 @@ use crate::metadata::{Metadata, commit_span};
 pub async fn commit(
     metadata: &Metadata,
     command: Command,
-    tickets: Vec<Ticket>,
+    tickets: Vec<AttemptTicket>,
 ) -> Result<Outcome, ExecuteError> {
     commit_then(metadata, command, tickets, None).await
 }
@@ -28,7 +28,7 @@ pub async fn commit(
 pub(super) async fn commit_then(
     metadata: &Metadata,
     command: Command,
-    tickets: Vec<Ticket>,
+    tickets: Vec<AttemptTicket>,
     sequel: Option<BoxFuture<'static, ()>>,
 ) -> Result<Outcome, ExecuteError> {
     let session = metadata.session();
@@ -36,7 +36,7 @@ pub(super) async fn commit_then(
     let _timer = wait_for(Cause::Raft);
     let span = commit_span(&command);
     tokio::spawn(async move {
-        let named = Named(tickets);
+        let named = PendingTickets(tickets);
         let result = session.submit(command).instrument(span).await;
         let is_in_effect = if let Err(ExecuteError::Unknown { number }) = result {
             // Tell the client immediately that the outcome is unknown. Keep the tickets until it is known, so their
@@ -71,9 +71,9 @@ fn took_effect(outcome: &Outcome) -> bool {
 
 /// The tickets of attempts named by a command that may be applied. Their data must not be touched until the outcome
 /// is known, so dropping this does not discard them.
-struct Named(Vec<Ticket>);
+struct PendingTickets(Vec<AttemptTicket>);
 
-impl Named {
+impl PendingTickets {
     fn let_go(mut self, result: &Result<Outcome, ExecuteError>) {
         match result {
             // The command never reached the log. Dropping the tickets discards the attempts.
@@ -87,12 +87,12 @@ impl Named {
 
     /// The command was applied, rejected or cancelled.
     fn settle(mut self) {
-        self.0.drain(..).for_each(Ticket::settle);
+        self.0.drain(..).for_each(AttemptTicket::settle);
     }
 }
 
-impl Drop for Named {
+impl Drop for PendingTickets {
     fn drop(&mut self) {
-        self.0.drain(..).for_each(Ticket::leave_unknown);
+        self.0.drain(..).for_each(AttemptTicket::leave_unknown);
     }
 }

@@ -13,7 +13,7 @@ use raft_types::{AttemptAddress, BlobAttempt, BlobId, PhysicalKey};
 
 use super::commit::commit;
 use super::epoch::{Epochs, EpochsError};
-use super::ticket::Ticket;
+use super::ticket::AttemptTicket;
 use crate::metadata::Metadata;
 use crate::replicas::attached::AttachedBackend;
 use crate::replicas::health::provider_health::LARGEST_TIMED_WRITE;
@@ -41,10 +41,10 @@ impl BeginError {
 
 /// An attempt that has a key but has sent no data yet.
 #[derive(Debug)]
-pub(crate) struct Destination {
+pub(crate) struct UnsentAttempt {
     pub(crate) attempt: BlobAttempt,
     pub(crate) backend: Arc<AttachedBackend>,
-    ticket: Ticket,
+    ticket: AttemptTicket,
     pub(crate) key: BackendKey,
 }
 
@@ -54,20 +54,20 @@ pub(crate) struct VerifiedReplica {
     pub(crate) blob: BlobId,
     pub(crate) stored: u64,
     pub(crate) replica: NewReplica,
-    pub(crate) ticket: Ticket,
+    pub(crate) ticket: AttemptTicket,
 }
 
 /// A failed attempt, which may still have left data on the backend. Dropping it discards the attempt.
 #[derive(Debug)]
 pub(crate) struct FailedReplica {
     /// `None` once the attempt is withdrawn.
-    pub(crate) ticket: Option<Ticket>,
+    pub(crate) ticket: Option<AttemptTicket>,
     pub(crate) cause: Error,
     /// Whether the put was never sent. Separate from `cause`, which may come from the HEAD after the put.
     is_unsent: bool,
 }
 
-impl Destination {
+impl UnsentAttempt {
     /// Begins an attempt to write the `stored` bytes of `blob`.
     ///
     /// # Errors
@@ -85,7 +85,7 @@ impl Destination {
     /// Creates the attempt for `ticket`.
     pub(crate) fn of(
         backend: Arc<AttachedBackend>,
-        ticket: Ticket,
+        ticket: AttemptTicket,
         physical: &PhysicalKey,
         stored: u64,
     ) -> Result<Self, BeginError> {

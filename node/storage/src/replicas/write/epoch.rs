@@ -6,7 +6,7 @@
 //!
 //! # States of an epoch
 //! 1. Current: `OpenEpoch` has committed. A write claims bytes on a backend (`Claim`), and then gets a numbered attempt
-//!    and a `Ticket` for each blob. The first claim that finds no usable epoch opens one.
+//!    and an `AttemptTicket` for each blob. The first claim that finds no usable epoch opens one.
 //! 2. Queued for closing: it has reached a limit of `EpochLimits`, the quotas or the session have changed, or it was
 //!    rotated. New claims go to the next epoch. The `epochs` job calls `advance`, which takes the remaining steps.
 //! 3. Closed: its list of used backends is final. Only a claim that already has an attempt can begin more. Any other
@@ -48,7 +48,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use super::claim::Claim;
 use super::reservation::{ReserveError, Trim};
 use super::reservations::QuotaReservations;
-use super::ticket::{Discarded, InFlight, Ticket};
+use super::ticket::{AttemptTicket, DiscardedAttempt, EpochGuard};
 use crate::metadata::{AnySession, Metadata, SessionPort};
 use crate::replicas::placement::quotas::Quotas;
 
@@ -137,7 +137,7 @@ pub struct Epochs {
     opening: tokio::sync::Mutex<()>,
     /// The epochs that are no longer current and not yet fenced.
     closing: Mutex<Vec<Arc<EpochInUse>>>,
-    discards: mpsc::Sender<Discarded>,
+    discards: mpsc::Sender<DiscardedAttempt>,
     /// Wakes the job that calls [`advance`](Self::advance).
     wake: Arc<Notify>,
 }
@@ -301,7 +301,7 @@ impl Epochs {
         incarnation: Incarnation,
         limits: EpochLimits,
         quotas: Quotas,
-        discards: mpsc::Sender<Discarded>,
+        discards: mpsc::Sender<DiscardedAttempt>,
     ) -> Self {
         Self {
             recalls: tokio::sync::Mutex::new(metadata.handle().watch_effect(Effect::Recall)),
@@ -327,7 +327,7 @@ impl Epochs {
         blob: BlobId,
         backend: BackendId,
         stored: u64,
-    ) -> Result<(Ticket, PhysicalKey), EpochsError> {
+    ) -> Result<(AttemptTicket, PhysicalKey), EpochsError> {
         let mut claim = self.claim(backend, stored).await?;
         self.begin_within(&mut claim, blob, stored).await
     }
@@ -349,7 +349,7 @@ impl Epochs {
             }
             // Count the attempt before checking whether the epoch is closed, so that the job that fences epochs never
             // sees it as settled while an attempt is about to start.
-            let in_flight = InFlight::of(epoch);
+            let in_flight = EpochGuard::of(epoch);
             let claimed = in_flight
                 .epoch()
                 .reservations
@@ -372,7 +372,7 @@ impl Epochs {
         claim: &mut Claim,
         blob: BlobId,
         stored: u64,
-    ) -> Result<(Ticket, PhysicalKey), EpochsError> {
+    ) -> Result<(AttemptTicket, PhysicalKey), EpochsError> {
         let backend = claim.backend();
 
         // Take an attempt number, in the current epoch if the claim's own has none left.
@@ -399,7 +399,7 @@ impl Epochs {
         };
         let key = self.physical_key(blob, &address);
         Ok((
-            Ticket::new(blob, address, stored, epoch, self.discards.clone()),
+            AttemptTicket::new(blob, address, stored, epoch, self.discards.clone()),
             key,
         ))
     }

@@ -1,8 +1,8 @@
 //! Streams one blob to several backends concurrently, and replaces the backends that fail or stall.
 //!
 //! The writer calls `begin`, `start`, `write` for each piece of a stream (`write_last` for the last), and `finish`. A
-//! blob that is already in memory needs no `write`. The `Route` picks the backends and decides which of them form a
-//! quorum.
+//! blob that is already in memory needs no `write`. The `WriteRoute` picks the backends and decides which of them form
+//! a quorum.
 //!
 //! # States of an attempt
 //! 1. Unstarted: it has a key and a ticket, and has sent nothing.
@@ -11,9 +11,9 @@
 //!    The caller commits without them, and adds their replicas when they end.
 //!
 //! # Invariant
-//! `finish` succeeds only with a quorum of verified replicas or, when no put is left, with fewer that `Route::accepts`.
-//! No attempt is forgotten: an unstarted one is withdrawn on drop, and a started one keeps its ticket until its put
-//! ends. Dropping the ticket then queues the key for deletion.
+//! `finish` succeeds only with a quorum of verified replicas or, when no put is left, with fewer that
+//! `WriteRoute::accepts`. No attempt is forgotten: an unstarted one is withdrawn on drop, and a started one keeps its
+//! ticket until its put ends. Dropping the ticket then queues the key for deletion.
 //!
 //! # Failures
 //! - A put fails, or its disk is unreachable: the backend is excluded, and a spare takes over (failover). A provider
@@ -24,7 +24,7 @@
 //!   spare races it (hedging).
 //! - Too few backends remain: the write fails with a `WriteError`, and none of its attempts is committed.
 //!
-//! A spare needs the bytes that were already sent, which the `Replay` buffer keeps. That buffer is lost if it
+//! A spare needs the bytes that were already sent, which the replay buffer (`ReplaySource`) keeps. It is lost if it
 //! overflows, or if its memory was a loan that a slow client has made the write repay. Failover then waits until a put
 //! to a disk is verified, and copies that replica.
 
@@ -42,15 +42,15 @@ use raft_types::checksum::Crc64;
 use raft_types::{BackendId, BlobId};
 use tokio::time::{Instant, timeout};
 
-use super::destination::{BeginError, Destination, FailedReplica, VerifiedReplica};
+use super::destination::{BeginError, FailedReplica, UnsentAttempt, VerifiedReplica};
 use super::epoch::Epochs;
 use super::loan::WriteMemory;
-use super::put_task::{Ended, PutTask};
-use super::replay::Replay;
+use super::put_task::{PutResult, PutTask};
+use super::replay::ReplaySource;
 use super::writer::WriteError;
 use crate::replicas::attached::AttachedBackend;
-use crate::replicas::health::slowness::{CHECK_INTERVAL, Stall};
-use crate::replicas::placement::route::Route;
+use crate::replicas::health::slowness::{CHECK_INTERVAL, StallTimer};
+use crate::replicas::placement::route::WriteRoute;
 use crate::telemetry::copies;
 
 /// How long a backend that is not needed for the acknowledgement may delay the others. Longer than typical provider
@@ -68,7 +68,7 @@ const FLOOR_SLICE: usize = 8 << 10;
 #[derive(Debug)]
 pub(super) struct FanOut<'a> {
     epochs: &'a Arc<Epochs>,
-    route: &'a mut Route,
+    route: &'a mut WriteRoute,
     memory: &'a Arc<WriteMemory>,
     blob: BlobId,
     /// The length of each replica.
@@ -77,18 +77,18 @@ pub(super) struct FanOut<'a> {
     holders: Vec<BackendId>,
     unstarted: UnstartedAttempts,
     /// The bytes with which a new put starts. `None` until [`start`](Self::start).
-    replay: Option<Replay>,
+    replay: Option<ReplaySource>,
     /// `None` without providers, since disks need no MD5.
     md5: Option<SharedMd5>,
     lanes: Vec<PutLane>,
     /// What is left of [`PATIENCE`]. Waiting for a put outside the quorum uses it up, and writing bytes restores it.
     patience: Duration,
-    finished: Finished,
+    finished: FanOutResult,
 }
 
 /// Attempts that have not sent a byte yet. Dropping this withdraws them, which saves the delete requests.
 #[derive(Debug, Default)]
-struct UnstartedAttempts(Vec<Destination>);
+struct UnstartedAttempts(Vec<UnsentAttempt>);
 
 /// A put in progress.
 #[derive(Debug)]
@@ -101,7 +101,7 @@ struct PutLane {
     unsent: Bytes,
     started: Instant,
     /// How long the write has waited for this put.
-    stall: Stall,
+    stall: StallTimer,
 }
 
 /// Whether a put has accepted the latest piece.
@@ -116,7 +116,7 @@ enum PieceIntake {
 
 /// The state of a blob's attempts when the write quorum was reached.
 #[derive(Debug, Default)]
-pub(crate) struct Finished {
+pub(crate) struct FanOutResult {
     pub(crate) verified: Vec<VerifiedReplica>,
     pub(crate) failed: Vec<FailedReplica>,
     /// Puts that have received every byte and are waiting for the backend's response.
@@ -127,7 +127,7 @@ impl<'a> FanOut<'a> {
     /// Begins the attempts of a blob of `stored` bytes. Nothing is sent yet.
     pub(super) async fn begin(
         epochs: &'a Arc<Epochs>,
-        route: &'a mut Route,
+        route: &'a mut WriteRoute,
         memory: &'a Arc<WriteMemory>,
         blob: BlobId,
         stored: u64,
@@ -144,14 +144,14 @@ impl<'a> FanOut<'a> {
             md5: None,
             lanes: Vec::new(),
             patience: PATIENCE,
-            finished: Finished::default(),
+            finished: FanOutResult::default(),
         };
         fanout.begin_missing_attempts().await?;
         Ok(fanout)
     }
 
     /// Starts the puts.
-    pub(super) fn start(&mut self, replay: Replay) {
+    pub(super) fn start(&mut self, replay: ReplaySource) {
         self.replay = Some(replay);
         self.md5 = self.route.has_providers().then(SharedMd5::default);
         self.start_puts();
@@ -225,7 +225,7 @@ impl<'a> FanOut<'a> {
     }
 
     /// Waits until enough replicas are verified.
-    pub(super) async fn finish(mut self) -> Result<Finished, WriteError> {
+    pub(super) async fn finish(mut self) -> Result<FanOutResult, WriteError> {
         // Collect results until there is a quorum or no put is left.
         while !self.lanes.is_empty() && !self.route.is_quorum(&self.holders, |id| self.is_verified(id)) {
             let Ok((put, ended)) = timeout(CHECK_INTERVAL, self.next_put_end()).await else {
@@ -305,7 +305,7 @@ impl<'a> FanOut<'a> {
 
     /// Whether a new put could get every byte that was sent so far.
     fn can_replay(&self) -> bool {
-        self.replay.as_ref().is_none_or(Replay::is_complete)
+        self.replay.as_ref().is_none_or(ReplaySource::is_complete)
     }
 
     /// Truncates the lane's body, so that its task fails and discards the attempt.
@@ -362,7 +362,7 @@ impl<'a> FanOut<'a> {
     }
 
     /// Waits for a put to end. Cancel safe.
-    async fn next_put_end(&mut self) -> (PutTask, Ended) {
+    async fn next_put_end(&mut self) -> (PutTask, PutResult) {
         let (index, ended) = poll_fn(|cx| {
             for (index, lane) in self.lanes.iter_mut().enumerate() {
                 if let Poll::Ready(ended) = lane.put.poll_unpin(cx) {
@@ -376,7 +376,7 @@ impl<'a> FanOut<'a> {
     }
 
     /// Records the result of a put whose lane was removed, and fails over unless it succeeded.
-    async fn handle_put_end(&mut self, put: &PutTask, ended: Ended) -> Result<(), WriteError> {
+    async fn handle_put_end(&mut self, put: &PutTask, ended: PutResult) -> Result<(), WriteError> {
         let backend = &put.backend;
         match ended {
             Some(Ok(copy)) => {
@@ -396,7 +396,8 @@ impl<'a> FanOut<'a> {
             }
             // The put's body failed, and it was a copy of a verified replica. Another put would read the same replica.
             Some(Err(failed))
-                if matches!(self.replay, Some(Replay::Stored(..))) && is_body_source_error(&failed.cause) =>
+                if matches!(self.replay, Some(ReplaySource::Stored(..)))
+                    && is_body_source_error(&failed.cause) =>
             {
                 return Err(WriteError::Backends {
                     blob: self.blob,
@@ -519,7 +520,7 @@ impl<'a> FanOut<'a> {
                 intake: PieceIntake::Accepted,
                 unsent: Bytes::new(),
                 started: Instant::now(),
-                stall: Stall::default(),
+                stall: StallTimer::default(),
             });
         }
     }
@@ -549,7 +550,7 @@ fn is_body_source_error(error: &node_backend::Error) -> bool {
 
 impl Drop for UnstartedAttempts {
     fn drop(&mut self) {
-        self.0.drain(..).for_each(Destination::withdraw);
+        self.0.drain(..).for_each(UnsentAttempt::withdraw);
     }
 }
 

@@ -21,7 +21,7 @@ const EXTENSION_SHARE: u64 = 8;
 
 /// Only waits for the client count against a loan, because a write needs its replay buffer most when a disk is slow.
 #[derive(Debug)]
-pub(crate) struct Loan {
+pub(crate) struct MemoryLoan {
     /// Limits the sum of all loans.
     pool: BodyMemory,
     /// The user's share of the budget.
@@ -39,7 +39,7 @@ struct State {
     waiting_since: Option<Instant>,
 }
 
-impl Loan {
+impl MemoryLoan {
     /// Borrows `bytes` at once if they are free.
     pub(crate) fn new(pool: BodyMemory, share: BodyMemory, bytes: u64) -> Self {
         let loan = Self {
@@ -116,7 +116,7 @@ impl State {
 pub struct WriteMemory {
     pub(crate) _reserved: Arc<Taken>,
     /// `None` if the reservation covers the worst case.
-    pub(crate) loan: Option<Loan>,
+    pub(crate) loan: Option<MemoryLoan>,
     /// `None` if the reservation covers puts to providers.
     pub(crate) failover: Option<FailoverMemory>,
 }
@@ -166,8 +166,8 @@ mod tests {
     async fn a_loan_follows_the_speed_of_its_client() {
         let pool = BodyMemory::new(10);
         let share = BodyMemory::new(100);
-        let loan = Loan::new(pool.clone(), share.clone(), 6);
-        assert!(!Loan::new(pool, share.clone(), 6).is_held());
+        let loan = MemoryLoan::new(pool.clone(), share.clone(), 6);
+        assert!(!MemoryLoan::new(pool, share.clone(), 6).is_held());
         assert_eq!(share.in_use(), 6);
 
         assert!(!loan.extend(1), "the pool is busy");

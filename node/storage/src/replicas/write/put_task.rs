@@ -11,12 +11,12 @@ use raft_trace::Instrument;
 use raft_types::BlobAttempt;
 use tokio::task::JoinHandle;
 
-use super::destination::{Destination, FailedReplica, VerifiedReplica};
+use super::destination::{FailedReplica, UnsentAttempt, VerifiedReplica};
 use super::loan::WriteMemory;
 use crate::replicas::attached::AttachedBackend;
 
 /// The result of a put. `None` if the task panicked, which the panic hook logs, or the process is shutting down.
-pub(crate) type Ended = Option<Result<VerifiedReplica, FailedReplica>>;
+pub(crate) type PutResult = Option<Result<VerifiedReplica, FailedReplica>>;
 
 /// The task of one put. It holds the attempt's ticket, so an abandoned put continues until the backend responds or
 /// times out, and only then is the attempt discarded. If it were discarded earlier, its data could arrive after the
@@ -33,9 +33,9 @@ pub(super) struct PutTask {
 impl PutTask {
     /// Spawns the put. The task holds `memory`, the body's memory grant, until the put finishes.
     pub(super) fn start<F>(
-        destination: Destination,
+        destination: UnsentAttempt,
         memory: Arc<WriteMemory>,
-        put: impl FnOnce(Destination) -> F,
+        put: impl FnOnce(UnsentAttempt) -> F,
     ) -> Self
     where
         F: Future<Output = Result<VerifiedReplica, FailedReplica>> + Send + 'static,
@@ -67,9 +67,9 @@ impl PutTask {
 }
 
 impl Future for PutTask {
-    type Output = Ended;
+    type Output = PutResult;
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Ended> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<PutResult> {
         let ended = ready!(Pin::new(&mut self.task).poll(cx)).ok();
         // Log here instead of in the task, so that the line carries the request id.
         if let Some(Err(FailedReplica { cause, .. })) = &ended

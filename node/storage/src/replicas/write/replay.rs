@@ -7,14 +7,14 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use node_backend::{Backend, BackendKey, Body, BodyWriter, SharedMd5};
 use raft_types::checksum::Crc64;
 
-use super::destination::Destination;
+use super::destination::UnsentAttempt;
 use super::loan::WriteMemory;
 use super::put_task::PutTask;
 use crate::replicas::read::checked::CheckedBody;
 
 /// The stored bytes of a blob, from its start.
 #[derive(Debug)]
-pub(super) enum Replay {
+pub(super) enum ReplaySource {
     /// The complete blob.
     Whole(Bytes, Crc64),
     /// The bytes streamed so far, kept while they fit in the buffer.
@@ -28,7 +28,7 @@ pub(super) enum Replay {
     Stored(Arc<dyn Backend>, BackendKey, Crc64),
 }
 
-impl Replay {
+impl ReplaySource {
     /// Buffers a stream until it exceeds `capacity` bytes.
     pub(super) fn of_stream(capacity: u64) -> Self {
         Self::Streamed {
@@ -88,7 +88,7 @@ impl Replay {
     /// Starts a put with the buffered bytes. For a stream, also returns the writer for the remaining bytes.
     pub(super) fn start(
         &self,
-        destination: Destination,
+        destination: UnsentAttempt,
         memory: Arc<WriteMemory>,
         md5: Option<SharedMd5>,
     ) -> (PutTask, Option<BodyWriter>) {
@@ -96,7 +96,7 @@ impl Replay {
             Self::Whole(bytes, crc) => {
                 let body = Body::from_bytes(bytes.clone()).with_md5(md5);
                 let checksum = OnceLock::from(*crc);
-                let put = |to: Destination| async move { to.put_checked_by(body, &checksum).await };
+                let put = |to: UnsentAttempt| async move { to.put_checked_by(body, &checksum).await };
                 (PutTask::start(destination, memory, put), None)
             }
             Self::Stored(backend, key, crc) => {
@@ -109,14 +109,14 @@ impl Replay {
                     memory.is_at_floor(),
                 );
                 let checksum = OnceLock::from(*crc);
-                let put = |to: Destination| async move { to.put_checked_by(body, &checksum).await };
+                let put = |to: UnsentAttempt| async move { to.put_checked_by(body, &checksum).await };
                 (PutTask::start(destination, memory, put), None)
             }
             Self::Streamed { pieces, checksum, .. } => {
                 let (writer, body) = resumed(pieces.clone(), destination.attempt.stored);
                 let body = body.with_md5(md5);
                 let checksum = Arc::clone(checksum);
-                let put = |to: Destination| async move { to.put_checked_by(body, &checksum).await };
+                let put = |to: UnsentAttempt| async move { to.put_checked_by(body, &checksum).await };
                 (PutTask::start(destination, memory, put), Some(writer))
             }
         }

@@ -17,38 +17,38 @@ pub(crate) const DISCARD_QUEUE: usize = 16_384;
 /// If it is dropped unsettled, for example when the client disconnects, the attempt is queued for deletion. Its
 /// epoch is not fenced while it exists, so a commit may still name the attempt.
 #[derive(Debug)]
-pub struct Ticket {
+pub struct AttemptTicket {
     attempt: Option<BlobAttempt>,
     epoch: Arc<EpochInUse>,
-    discards: mpsc::Sender<Discarded>,
+    discards: mpsc::Sender<DiscardedAttempt>,
 }
 
 /// An attempt queued to be discarded. Keeps its epoch from being fenced until the discard is recorded.
 #[derive(Debug)]
-pub struct Discarded {
+pub struct DiscardedAttempt {
     /// The attempt.
     pub attempt: BlobAttempt,
-    epoch: InFlight,
+    epoch: EpochGuard,
 }
 
 /// A guard that counts as one in-flight attempt of its epoch.
 #[derive(Debug)]
-pub(crate) struct InFlight(Arc<EpochInUse>);
+pub(crate) struct EpochGuard(Arc<EpochInUse>);
 
 /// The queue that receives the attempts of dropped tickets.
 #[derive(Debug)]
-pub struct Discards {
-    sender: mpsc::Sender<Discarded>,
-    receiver: Option<mpsc::Receiver<Discarded>>,
+pub struct DiscardQueue {
+    sender: mpsc::Sender<DiscardedAttempt>,
+    receiver: Option<mpsc::Receiver<DiscardedAttempt>>,
 }
 
-impl Default for Discards {
+impl Default for DiscardQueue {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl Discards {
+impl DiscardQueue {
     pub fn new() -> Self {
         let (sender, receiver) = mpsc::channel(DISCARD_QUEUE);
         Self {
@@ -57,23 +57,23 @@ impl Discards {
         }
     }
 
-    pub fn sender(&self) -> mpsc::Sender<Discarded> {
+    pub fn sender(&self) -> mpsc::Sender<DiscardedAttempt> {
         self.sender.clone()
     }
 
     /// Takes the receiver, for the single job that discards attempts.
-    pub fn take_receiver(&mut self) -> Option<mpsc::Receiver<Discarded>> {
+    pub fn take_receiver(&mut self) -> Option<mpsc::Receiver<DiscardedAttempt>> {
         self.receiver.take()
     }
 }
 
-impl Ticket {
+impl AttemptTicket {
     pub(crate) fn new(
         blob: BlobId,
         address: AttemptAddress,
         stored: u64,
         epoch: Arc<EpochInUse>,
-        discards: mpsc::Sender<Discarded>,
+        discards: mpsc::Sender<DiscardedAttempt>,
     ) -> Self {
         epoch.begin_attempt();
         let attempt = BlobAttempt {
@@ -121,19 +121,19 @@ impl Ticket {
     }
 }
 
-impl Discarded {
+impl DiscardedAttempt {
     /// The session that started the attempt. Once that session is fenced, the sweep deletes the attempt.
     pub(crate) fn session(&self) -> SessionId {
         self.epoch.0.session()
     }
 }
 
-impl Drop for Ticket {
+impl Drop for AttemptTicket {
     fn drop(&mut self) {
         if let Some(attempt) = self.attempt.take() {
-            let discarded = Discarded {
+            let discarded = DiscardedAttempt {
                 attempt,
-                epoch: InFlight::of(Arc::clone(&self.epoch)),
+                epoch: EpochGuard::of(Arc::clone(&self.epoch)),
             };
             if self.discards.try_send(discarded).is_err() {
                 metrics::counter!("s3o_attempts_left_to_sweep_total").increment(1);
@@ -143,7 +143,7 @@ impl Drop for Ticket {
     }
 }
 
-impl InFlight {
+impl EpochGuard {
     pub(crate) fn of(epoch: Arc<EpochInUse>) -> Self {
         epoch.begin_attempt();
         Self(epoch)
@@ -154,7 +154,7 @@ impl InFlight {
     }
 }
 
-impl Drop for InFlight {
+impl Drop for EpochGuard {
     fn drop(&mut self) {
         self.0.end_attempt();
     }

@@ -19,13 +19,13 @@ use raft_types::commands::{NewBlob, Written};
 use raft_types::ids::{BlobId, BucketId, KeyVersion};
 use raft_types::records::{Compression, Frame, Sealing, Suite};
 
-use super::attempts::Attempts;
+use super::attempts::BodyAttempts;
 use super::destination::BeginError;
 use super::epoch::Epochs;
-use super::fanout::{FanOut, Finished};
+use super::fanout::{FanOut, FanOutResult};
 use super::loan::WriteMemory;
-use super::replay::Replay;
-use crate::replicas::placement::route::Route;
+use super::replay::ReplaySource;
+use crate::replicas::placement::route::WriteRoute;
 use crate::telemetry::sealing::{SealingFailure, SealingOperation};
 
 /// Bodies up to this size are sealed in memory and stored in one call. For small objects, passing pieces between tasks
@@ -105,7 +105,7 @@ pub struct WrittenBody {
     /// The body's length and checksums.
     pub digests: Digests,
     /// The attempts listed in `written`.
-    pub attempts: Attempts,
+    pub attempts: BodyAttempts,
 }
 
 /// Writes bodies.
@@ -161,7 +161,7 @@ impl BlobWriter {
     }
 
     /// The additional memory needed to fail over to another backend on `route`.
-    pub(crate) fn replay_memory(&self, length: u64, route: &Route) -> u64 {
+    pub(crate) fn replay_memory(&self, length: u64, route: &WriteRoute) -> u64 {
         if self.is_sealed_in_memory(length) || !route.has_spares() {
             return 0;
         }
@@ -170,7 +170,7 @@ impl BlobWriter {
 
     /// The replay buffer to use instead if memory is plentiful. Providers mostly fail a put after its last byte, so it
     /// holds the whole body up to [`FULL_REPLAY`].
-    pub(crate) fn retry_memory(&self, length: u64, route: &Route) -> Option<u64> {
+    pub(crate) fn retry_memory(&self, length: u64, route: &WriteRoute) -> Option<u64> {
         let kept = if length <= FULL_REPLAY {
             length + length / 64
         } else {
@@ -203,7 +203,7 @@ impl BlobWriter {
         facts: BodyFacts,
         mut body: B,
         encryption: &Encryption,
-        mut route: Route,
+        mut route: WriteRoute,
         memory: Arc<WriteMemory>,
     ) -> Result<WrittenBody, WriteError> {
         let length = body.length();
@@ -221,7 +221,7 @@ impl BlobWriter {
             running: Vec::new(),
             wanted: route.factor() as u32,
         };
-        let mut attempts = Attempts::default();
+        let mut attempts = BodyAttempts::default();
         let mut first = None;
         let mut rest = Bytes::new();
         for index in 0..count {
@@ -242,7 +242,7 @@ impl BlobWriter {
             let mut fanout = FanOut::begin(&self.epochs, &mut route, &memory, blob, stored).await?;
             let whole = self.is_sealed_in_memory(length).then(BytesMut::new);
             if whole.is_none() {
-                fanout.start(Replay::of_stream(replay));
+                fanout.start(ReplaySource::of_stream(replay));
             }
             let mut one = OneBlob {
                 blob,
@@ -369,7 +369,7 @@ impl OneBlob<'_> {
 
     /// Sends the footer and waits for the backends. `body` is set for the last blob. The returned blob lists no
     /// replicas yet.
-    async fn end(self, body: Option<BodyResults>) -> Result<(NewBlob, Finished), WriteError> {
+    async fn end(self, body: Option<BodyResults>) -> Result<(NewBlob, FanOutResult), WriteError> {
         let Self {
             blob,
             size,
@@ -397,10 +397,10 @@ impl OneBlob<'_> {
         }
         let crc = Crc64(crc64_nvme);
         match whole {
-            Some(whole) if whole.is_empty() => fanout.start(Replay::Whole(tail, crc)),
+            Some(whole) if whole.is_empty() => fanout.start(ReplaySource::Whole(tail, crc)),
             Some(mut whole) => {
                 whole.extend_from_slice(&tail);
-                fanout.start(Replay::Whole(whole.freeze(), crc));
+                fanout.start(ReplaySource::Whole(whole.freeze(), crc));
             }
             None => fanout.write_last(&tail, crc).await?,
         }

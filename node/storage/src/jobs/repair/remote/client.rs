@@ -19,7 +19,7 @@ use super::coding::{CodingWork, decode_all};
 use super::wire::{Connection, Report, Request, Status};
 use crate::jobs::Shared;
 use crate::jobs::repair::pacer::Pacer;
-use crate::jobs::repair::transfer::Transfer;
+use crate::jobs::repair::transfer::BlobTransfer;
 use crate::replicas::{Backends, ListedBackend, StoragePolicy};
 
 /// How long the leader waits for a worker's next report.
@@ -152,7 +152,7 @@ pub(crate) async fn verify_on_owner(
     content: &BlobContent,
     address: AttemptAddress,
 ) -> bool {
-    let transfer = Transfer {
+    let transfer = BlobTransfer {
         shared,
         blob,
         content,
@@ -162,7 +162,7 @@ pub(crate) async fn verify_on_owner(
     transfer.verify_on_owner(address).await
 }
 
-impl Transfer<'_> {
+impl BlobTransfer<'_> {
     /// See [`verify_on_owner`].
     pub(crate) async fn verify_on_owner(&self, address: AttemptAddress) -> bool {
         let shared = self.shared;

@@ -12,8 +12,8 @@ use super::server::LeaderLink;
 use super::wire::{CodingRequest, Report, ShardTarget, Status};
 use crate::jobs::repair::coding::{CodingError, WrittenShard};
 use crate::jobs::repair::pacer::Pacer;
-use crate::jobs::repair::stripes::Stripes;
-use crate::jobs::repair::transfer::{CopyError, Transfer};
+use crate::jobs::repair::stripes::StripeReader;
+use crate::jobs::repair::transfer::{BlobTransfer, CopyError};
 use crate::jobs::{JobError, Shared};
 
 /// An encoding, a reconstruction or a trial decode.
@@ -96,7 +96,7 @@ impl CodingWork {
         })
     }
 
-    async fn run(mut self, transfer: &Transfer<'_>) -> Result<Vec<WrittenShard>, CodingError> {
+    async fn run(mut self, transfer: &BlobTransfer<'_>) -> Result<Vec<WrittenShard>, CodingError> {
         let backends = &transfer.shared.backends;
         let encodes = self.sources.first().is_some_and(|source| source.shard.is_none());
         if encodes {
@@ -110,9 +110,9 @@ impl CodingWork {
             return Ok(Vec::new());
         }
         let stripes = if encodes {
-            Stripes::of_replica(transfer, self.sources[0].address(), self.coding).await?
+            StripeReader::of_replica(transfer, self.sources[0].address(), self.coding).await?
         } else {
-            Stripes::of_shards(transfer, &self.sources).await?
+            StripeReader::of_shards(transfer, &self.sources).await?
         };
         transfer.write_shards(stripes, self.coding, &self.targets).await
     }
@@ -132,7 +132,7 @@ pub(super) async fn execute_coding(
     content: &BlobContent,
     request: CodingRequest,
 ) -> Result<Report, JobError> {
-    let transfer = Transfer {
+    let transfer = BlobTransfer {
         shared,
         blob: request.blob.parse::<BlobId>().map_err(io::Error::other)?,
         content,

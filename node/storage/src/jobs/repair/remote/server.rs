@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use super::coding::execute_coding;
 use super::wire::{Connection, Report, Request, Status};
 use crate::jobs::repair::pacer::Pacer;
-use crate::jobs::repair::transfer::{CopyError, Transfer};
+use crate::jobs::repair::transfer::{BlobTransfer, CopyError};
 use crate::jobs::{JobError, Shared};
 
 /// How long a worker waits for the leader's next message. The smallest `background.share` pauses for up to 99 seconds.
@@ -95,7 +95,7 @@ async fn copy_or_verify(
 ) -> Result<Option<AttemptAddress>, JobError> {
     let source = AttemptAddress::decode(request.source).map_err(io::Error::other)?;
     let shard = request.shard.map(Shard::decode).transpose();
-    let transfer = Transfer {
+    let transfer = BlobTransfer {
         shared,
         blob: request.blob.parse::<BlobId>().map_err(io::Error::other)?,
         content,

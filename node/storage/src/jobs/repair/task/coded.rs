@@ -13,8 +13,8 @@ use super::{Flow, RepairTask, held};
 use crate::jobs::JobError;
 use crate::jobs::repair::coding::{CodingError, WrittenShard};
 use crate::jobs::repair::remote::CodingWork;
-use crate::jobs::repair::stripes::Stripes;
-use crate::jobs::repair::transfer::Transfer;
+use crate::jobs::repair::stripes::StripeReader;
+use crate::jobs::repair::transfer::BlobTransfer;
 
 impl RepairTask {
     /// Whether the work neither restores redundancy nor serves a drain or a rebalancing move.
@@ -72,7 +72,7 @@ impl RepairTask {
         &mut self,
         action: &Action,
         record: &BlobRecord,
-        transfer: &Transfer<'_>,
+        transfer: &BlobTransfer<'_>,
     ) -> Result<bool, JobError> {
         let Some(work) = CodingWork::of(action, |shards| siblings(record, shards)) else {
             return Ok(false);
@@ -105,7 +105,7 @@ impl RepairTask {
 
     pub(super) async fn encode(
         &mut self,
-        transfer: &Transfer<'_>,
+        transfer: &BlobTransfer<'_>,
         sources: &[Replica],
         coding: Coding,
         targets: &[(u8, BackendId)],
@@ -113,7 +113,7 @@ impl RepairTask {
         let Some(source) = sources.first().map(Replica::address) else {
             return Ok(held(Obstacle::NoSource));
         };
-        let stripes = match Stripes::of_replica(transfer, source, coding).await {
+        let stripes = match StripeReader::of_replica(transfer, source, coding).await {
             Ok(stripes) => stripes,
             Err(error) => return self.coding_failed(error).await,
         };
@@ -126,12 +126,12 @@ impl RepairTask {
 
     pub(super) async fn reconstruct(
         &mut self,
-        transfer: &Transfer<'_>,
+        transfer: &BlobTransfer<'_>,
         shards: &[Replica],
         coding: Coding,
         targets: &[(u8, BackendId)],
     ) -> Result<Flow, JobError> {
-        let stripes = match Stripes::of_shards(transfer, shards).await {
+        let stripes = match StripeReader::of_shards(transfer, shards).await {
             Ok(stripes) => stripes,
             Err(error) => return self.coding_failed(error).await,
         };
@@ -143,7 +143,7 @@ impl RepairTask {
 
     pub(super) async fn trial_decode(
         &mut self,
-        transfer: &Transfer<'_>,
+        transfer: &BlobTransfer<'_>,
         record: &BlobRecord,
         shards: &[Replica],
     ) -> Result<Flow, JobError> {
@@ -158,7 +158,7 @@ impl RepairTask {
     /// The reader gets all present shards of the planned coding, so that it can fail over.
     pub(super) async fn decode(
         &mut self,
-        transfer: &Transfer<'_>,
+        transfer: &BlobTransfer<'_>,
         record: &BlobRecord,
         shards: &[Replica],
         target: BackendId,
@@ -180,7 +180,7 @@ impl RepairTask {
 
     async fn record_shards(
         &mut self,
-        transfer: &Transfer<'_>,
+        transfer: &BlobTransfer<'_>,
         written: Vec<WrittenShard>,
         operation: &'static str,
     ) -> Result<Flow, JobError> {

@@ -7,14 +7,14 @@ use raft_types::records::ReplicaState;
 use super::{Flow, RepairTask};
 use crate::jobs::JobError;
 use crate::jobs::repair::coding::CodingError;
-use crate::jobs::repair::transfer::{CopyError, Transfer};
+use crate::jobs::repair::transfer::{BlobTransfer, CopyError};
 use crate::replicas::VerifiedReplica;
 
 impl RepairTask {
     /// After a failure the next plan has other sources. When none are left, the blob is held and backs off.
     pub(super) async fn salvage(
         &mut self,
-        transfer: &Transfer<'_>,
+        transfer: &BlobTransfer<'_>,
         sources: &[Replica],
         target: BackendId,
     ) -> Result<Flow, JobError> {
@@ -31,7 +31,7 @@ impl RepairTask {
 
     async fn record_salvaged(
         &mut self,
-        transfer: &Transfer<'_>,
+        transfer: &BlobTransfer<'_>,
         copy: VerifiedReplica,
     ) -> Result<Flow, JobError> {
         self.permit = None;
@@ -48,7 +48,7 @@ impl RepairTask {
 
 /// Verifies the sources before the put, so that retries for a lost blob do not fill its row with failed attempts.
 async fn write_replica(
-    transfer: &Transfer<'_>,
+    transfer: &BlobTransfer<'_>,
     sources: &[Replica],
     target: BackendId,
 ) -> Result<VerifiedReplica, CodingError> {

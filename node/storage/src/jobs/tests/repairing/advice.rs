@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use super::maintenance::run;
 use super::*;
 use crate::jobs::history::History;
-use crate::jobs::scheduling::runner::{Job, Turn};
+use crate::jobs::scheduling::runner::{Job, JobContext};
 
 /// Two backends are filled by `count` blobs. The third has space, and the only replica of the returned blob.
 async fn blocked(count: usize) -> (World, BlobId) {
@@ -42,7 +42,7 @@ fn configure(world: &World, strategy: RoutingStrategy, threshold: f64) {
 
 async fn advice(world: &World) -> Option<String> {
     let (_stop, stopped) = watch::channel(false);
-    let mut turn = Turn::new(world.jobs.shared.clone(), stopped);
+    let mut turn = JobContext::new(world.jobs.shared.clone(), stopped);
     History::default().step(&mut turn).await.unwrap();
     let is_advised = world.local_status.is_set(Code::RebalanceNeeded);
     is_advised.then(|| world.jobs.shared.own_report().about.problems.concat())

@@ -11,7 +11,7 @@ use raft_types::records::{ClassSet, Coding, StorageClass};
 use tokio::sync::watch;
 
 use super::*;
-use crate::jobs::repair::{Claims, Walk};
+use crate::jobs::repair::{BlobClaims, ReplicateJob};
 use crate::jobs::scheduling::runner::Job as _;
 use crate::jobs::{Backups, RebalancePlan};
 use crate::testing::TestBody;
@@ -52,7 +52,7 @@ async fn idle_job_notices_a_changed_class() {
     let world = tiered().await;
     let blob = put(&world, "k", SMALL).await;
     let (_stop, stopped) = watch::channel(false);
-    let mut walk = Walk::new(&world.jobs.shared, &Claims::default(), &stopped);
+    let mut walk = ReplicateJob::new(&world.jobs.shared, &BlobClaims::default(), &stopped);
     Box::pin(walk.turn(false)).await.unwrap();
     world.set_class("k", COLD).await;
     Box::pin(walk.round()).await.unwrap();

@@ -20,7 +20,7 @@ use super::classes::{MIN_SIZE, define};
 use super::maintenance::run;
 use super::walking::set_state;
 use super::*;
-use crate::replicas::{Attachment, Destination, commit, shard_layout};
+use crate::replicas::{Attachment, UnsentAttempt, commit, shard_layout};
 use crate::testing::collect;
 
 pub(super) const CODING: Coding = Coding { data: 3, parity: 2 };
@@ -512,7 +512,7 @@ async fn adopt_shard(world: &World, blob: BlobId, whole: &[u8], coding: Coding, 
         crc: Crc64(Crc64Nvme::of(&file)),
     };
     let attached = world.attached.get(world.backends[position].id).unwrap();
-    let begun = Destination::begin(&world.epochs, attached, blob, shard.stored).await;
+    let begun = UnsentAttempt::begin(&world.epochs, attached, blob, shard.stored).await;
     let body = Body::from_bytes(Bytes::from(file));
     let copy = begun.unwrap().put(body, shard.crc).await.unwrap();
     let replica = copy.replica;

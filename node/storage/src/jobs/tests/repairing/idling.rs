@@ -4,7 +4,7 @@ use node_planner::repair::Obstacle;
 use tokio::sync::watch;
 
 use super::*;
-use crate::jobs::repair::{Claims, Walk};
+use crate::jobs::repair::{BlobClaims, ReplicateJob};
 use crate::jobs::scheduling::runner::Job as _;
 use crate::jobs::tests::scanned_rows::{rows_of, rows_when_stepped};
 
@@ -13,15 +13,15 @@ const BLOBS: u64 = 110;
 const SAMPLE: u64 = 100;
 
 /// Fills the world and makes the first pass. The next sample misses the blob that is returned.
-async fn settled(world: &World, stopped: &watch::Receiver<bool>) -> (Walk, BlobId) {
+async fn settled(world: &World, stopped: &watch::Receiver<bool>) -> (ReplicateJob, BlobId) {
     world.change_policy(|policy| policy.replication.batch_size = 1);
     let blobs = put_many(world, BLOBS as usize).await;
-    let mut walk = Walk::new(&world.jobs.shared, &Claims::default(), stopped);
+    let mut walk = ReplicateJob::new(&world.jobs.shared, &BlobClaims::default(), stopped);
     assert_eq!(rows_of(Box::pin(walk.turn(false))).await, BLOBS);
     (walk, *blobs.last().unwrap())
 }
 
-async fn round(walk: &mut Walk) -> u64 {
+async fn round(walk: &mut ReplicateJob) -> u64 {
     rows_of(Box::pin(walk.round())).await
 }
 
@@ -101,7 +101,7 @@ async fn stepped_job_keeps_its_baseline() {
     world.change_policy(|policy| policy.replication.batch_size = 1);
     put_many(&world, BLOBS as usize).await;
     let rows = rows_when_stepped(&world, |with| {
-        Walk::new(&with.shared, &with.claims, &with.stopped)
+        ReplicateJob::new(&with.shared, &with.claims, &with.stopped)
     })
     .await;
     assert_eq!(rows, [BLOBS, SAMPLE]);

@@ -12,7 +12,7 @@ use crate::jobs::integrity::recheck_disks::{RecheckDisks, lacks_sampled_replica}
 use crate::jobs::integrity::recheck_requests::Requests;
 use crate::jobs::tests::running_job::RunningJob;
 use crate::jobs::{is_rechecking, request_recheck};
-use crate::replicas::{Attachment, Suspicion};
+use crate::replicas::{Attachment, SuspectReport};
 
 async fn report(world: &World, blob: BlobId, backend: usize) {
     let replicas = world.blob(blob).replicas;
@@ -23,7 +23,7 @@ async fn report(world: &World, blob: BlobId, backend: usize) {
     world
         .jobs
         .shared
-        .report(Suspicion { blob, address })
+        .report(SuspectReport { blob, address })
         .await
         .unwrap();
 }

@@ -16,7 +16,7 @@ use crate::replicas::{PieceRead, PieceStream, ReadError};
 
 type Opened = Result<PieceStream, ReadError>;
 
-pub(super) struct Ahead {
+pub(super) struct PrefetchedPiece {
     pub(super) piece: PieceRead,
     task: JoinHandle<Option<Opened>>,
     /// Dropping it lets the task return the stream.
@@ -26,7 +26,7 @@ pub(super) struct Ahead {
     _memory: Taken,
 }
 
-impl Ahead {
+impl PrefetchedPiece {
     pub(super) fn start(piece: PieceRead, opening: BoxFuture<'static, Opened>, memory: Taken) -> Self {
         let (unclaimed, claim) = oneshot::channel::<()>();
         let (in_flight, unsettled) = oneshot::channel::<()>();

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::Reading;
 use super::decrypt_ahead::DecryptAhead;
-use crate::replicas::Loan;
+use crate::replicas::MemoryLoan;
 
 /// Without a loan, the connection gets slices of this size. It queues 16 at most, which span two default chunks.
 const FLOOR_SLICE: usize = 4 << 10;
@@ -22,7 +22,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 struct Download {
     reading: Reading,
     decrypted: DecryptAhead,
-    loan: Loan,
+    loan: MemoryLoan,
     /// Whether a task runs [`watch`].
     is_watched: bool,
     /// Verified bytes that the connection has not taken.
@@ -33,7 +33,11 @@ struct Download {
 }
 
 /// The `length` bytes of `reading`.
-pub(super) fn start(reading: Reading, loan: Loan, length: u64) -> BoxStream<'static, Result<Bytes, Error>> {
+pub(super) fn start(
+    reading: Reading,
+    loan: MemoryLoan,
+    length: u64,
+) -> BoxStream<'static, Result<Bytes, Error>> {
     let download = Arc::new(Mutex::new(Download {
         reading,
         decrypted: DecryptAhead::default(),

@@ -9,7 +9,7 @@ use tokio::task::{JoinError, JoinSet};
 use tracing::Instrument;
 
 use super::Reading;
-use crate::replicas::{Loan, PieceStream};
+use crate::replicas::{MemoryLoan, PieceStream};
 
 /// Takes several times longer to decrypt than a thread takes to wake.
 const BATCH: usize = 512 << 10;
@@ -32,7 +32,11 @@ pub(super) struct DecryptAhead {
 
 impl DecryptAhead {
     /// The next verified bytes of `reading`.
-    pub(super) async fn next(&mut self, reading: &mut Reading, loan: &Loan) -> Result<Option<Bytes>, Error> {
+    pub(super) async fn next(
+        &mut self,
+        reading: &mut Reading,
+        loan: &MemoryLoan,
+    ) -> Result<Option<Bytes>, Error> {
         if self.ready.is_empty()
             && let Some(joined) = self.task.join_next().await
         {

@@ -2,7 +2,7 @@
 
 use raft_machine::Fault;
 
-use super::Route;
+use super::WriteRoute;
 
 /// Why a body is refused before its first byte.
 #[derive(Debug, thiserror::Error)]
@@ -42,7 +42,7 @@ pub(crate) enum PlaceError {
     },
 }
 
-impl Route {
+impl WriteRoute {
     /// Fails if too few backends can store the body.
     pub(crate) fn check(&self) -> Result<(), PlaceError> {
         if self.is_metadata_full {

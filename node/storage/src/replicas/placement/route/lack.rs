@@ -3,14 +3,14 @@
 use node_planner::{Availability, Candidate};
 use raft_types::{BackendId, BucketId};
 
-use super::Route;
+use super::WriteRoute;
 use crate::node_report::SpaceDemand;
 use crate::replicas::placement::demand::max_headroom;
 
 /// An allowance for a replica's footer and its last block.
 const OVERHEAD: u64 = 4096;
 
-impl Route {
+impl WriteRoute {
     /// An estimate of the size of one replica.
     pub(crate) fn stored_bytes(&self) -> u64 {
         self.bytes.saturating_add(self.bytes / 256 + OVERHEAD)

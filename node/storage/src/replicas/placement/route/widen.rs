@@ -5,10 +5,10 @@ use futures_util::{FutureExt, StreamExt};
 use node_planner::{Availability, Candidate, Domain};
 use raft_types::BackendId;
 
-use super::Route;
+use super::WriteRoute;
 use crate::replicas::health::doubts::Probe;
 
-impl Route {
+impl WriteRoute {
     /// If the write would reach fewer than `write_copies` machines, probes the doubted disks of the other machines, and
     /// treats those that pass as healthy.
     pub(crate) async fn widen(&mut self, holders: &[BackendId]) {

@@ -17,7 +17,7 @@ use raft_types::BlobId;
 
 use super::{ShardCursor, ShardFile};
 use crate::replicas::BlobReader;
-use crate::replicas::Stall;
+use crate::replicas::StallTimer;
 
 /// After this many failures, a read stops using a shard. Each request is billed.
 const MAX_FAILURES: u32 = 8;
@@ -61,7 +61,7 @@ pub struct ShardStream {
     /// The requested parts of `left`, in order.
     segments: VecDeque<Segment>,
     is_checked: bool,
-    stall: Stall,
+    stall: StallTimer,
     /// The owner of the hedge budget; `None` if slow shards are not hedged.
     reader: Option<Arc<BlobReader>>,
     last: Option<Error>,
@@ -117,7 +117,7 @@ impl ShardStream {
             left: range,
             segments: VecDeque::new(),
             is_checked: true,
-            stall: Stall::default(),
+            stall: StallTimer::default(),
             reader: None,
             last: None,
         }

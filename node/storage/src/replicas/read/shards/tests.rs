@@ -13,7 +13,7 @@ use raft_types::records::Shard;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::replicas::{Depth, PieceRead, PieceStream, Suspicion, Verification};
+use crate::replicas::{Depth, PieceRead, PieceStream, SuspectReport, Verification};
 use crate::testing::{Options, World, bytes};
 
 const CODING: Coding = Coding { data: 3, parity: 2 };
@@ -24,7 +24,7 @@ const SIZE: u64 = 400_000;
 struct Fixture {
     world: World,
     reader: Arc<BlobReader>,
-    suspicions: mpsc::Receiver<Suspicion>,
+    suspicions: mpsc::Receiver<SuspectReport>,
     body: Bytes,
     stored: Bytes,
     blob: BlobId,
