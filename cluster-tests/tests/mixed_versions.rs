@@ -64,8 +64,8 @@ fn assert_held_back(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_is_upgraded_node_by_node_taken_back_and_upgraded_again_under_load() {
-    let test = "a_cluster_is_upgraded_node_by_node_taken_back_and_upgraded_again_under_load";
+async fn rolling_upgrade_rollback_and_upgrade_under_load() {
+    let test = "rolling_upgrade_rollback_and_upgrade_under_load";
     let trial = upgrade(test, Cluster::prepare_shared(3, "").await, false).await;
     say(&format!("{test}: {}", trial.finish().await));
 }

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_happens_while_a_follower_is_behind_the_snapshot_until_the_log_is_too_large() {
+    fn lagging_follower_blocks_compaction_until_log_limit() {
         let facts = Facts {
             applied: 5000,
             snapshot: Some(4000),
@@ -226,7 +226,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_purged_is_in_the_snapshot_and_on_every_follower_that_is_waited_for(
+        fn purge_never_passes_the_snapshot_or_awaited_followers(
             applied in 0_u64..10_000, snapshot in prop::option::of(0_u64..10_000),
             purged in prop::option::of(0_u64..10_000), log_bytes in 0_u64..2_000_000,
             tail in prop::option::of(0_u64..10_000),

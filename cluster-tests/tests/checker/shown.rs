@@ -137,8 +137,8 @@ fn of_two_winners_the_two_are_shown() {
 }
 
 #[test]
-fn what_is_shown_of_a_planted_violation_is_one_and_no_operation_is_too_many() {
-    let mut rng = Rng::of_test("what_is_shown_of_a_planted_violation_is_one_and_no_operation_is_too_many");
+fn reported_counterexample_is_small_and_still_fails() {
+    let mut rng = Rng::of_test("reported_counterexample_is_small_and_still_fails");
     let mut judged = 0;
     for n in 0..histories() / 10 {
         let (kind, plant) = PLANTS[n % PLANTS.len()];

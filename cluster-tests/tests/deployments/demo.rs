@@ -204,7 +204,7 @@ fn processes_on(data: &Path) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_demo_of_three_nodes_bears_the_death_of_one_stops_in_order_and_finds_its_data_again() {
+async fn three_node_demo_survives_node_kill_and_restarts() {
     let folder = TempDir::new().unwrap();
     let data = folder.path().join("demo");
     let ports = ports();
@@ -259,8 +259,8 @@ async fn a_demo_of_three_nodes_bears_the_death_of_one_stops_in_order_and_finds_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lines_that_a_demo_prints_work_as_they_are_and_no_process_shows_its_secret() {
-    const TEST: &str = "the_lines_that_a_demo_prints_work_as_they_are_and_no_process_shows_its_secret";
+async fn demo_commands_work_and_processes_hide_the_secret() {
+    const TEST: &str = "demo_commands_work_and_processes_hide_the_secret";
     const SECRET: &str = "a-secret-of-the-user's-own-0123456789";
     let Some(aws) = tools::find_or_skip(TEST, "aws") else {
         return;

@@ -19,21 +19,13 @@ const REQUESTS: u64 = 150;
 const PATIENCE: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rolling_restart_behind_nginx_fails_no_request_of_a_client_that_never_retries() {
-    restart_behind(
-        Kind::Nginx,
-        "a_rolling_restart_behind_nginx_fails_no_request_of_a_client_that_never_retries",
-    )
-    .await;
+async fn rolling_restart_behind_nginx_fails_no_request() {
+    restart_behind(Kind::Nginx, "rolling_restart_behind_nginx_fails_no_request").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rolling_restart_behind_haproxy_fails_no_request_of_a_client_that_never_retries() {
-    restart_behind(
-        Kind::Haproxy,
-        "a_rolling_restart_behind_haproxy_fails_no_request_of_a_client_that_never_retries",
-    )
-    .await;
+async fn rolling_restart_behind_haproxy_fails_no_request() {
+    restart_behind(Kind::Haproxy, "rolling_restart_behind_haproxy_fails_no_request").await;
 }
 
 async fn restart_behind(kind: Kind, test: &str) {

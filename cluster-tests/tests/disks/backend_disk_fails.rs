@@ -15,8 +15,8 @@ const ROOM: u64 = 192 << 10;
 const TOO_LARGE: [usize; 3] = [250_000, 900_000, 6 << 20];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_backend_refuses_writes_without_a_trace_and_takes_them_once_there_is_room() {
-    let test = "a_full_backend_refuses_writes_without_a_trace_and_takes_them_once_there_is_room";
+async fn full_backend_rejects_writes_cleanly_and_recovers() {
+    let test = "full_backend_rejects_writes_cleanly_and_recovers";
     let mut rng = Rng::of_test(test);
     let Some((mut node, disk)) = start(test).await else {
         return;
@@ -89,8 +89,8 @@ async fn a_full_backend_refuses_writes_without_a_trace_and_takes_them_once_there
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failing_backend_refuses_writes_without_a_trace_and_takes_them_once_it_is_well() {
-    let test = "a_failing_backend_refuses_writes_without_a_trace_and_takes_them_once_it_is_well";
+async fn failing_backend_rejects_writes_cleanly_and_recovers() {
+    let test = "failing_backend_rejects_writes_cleanly_and_recovers";
     let mut rng = Rng::of_test(test);
     let Some((mut node, disk)) = start(test).await else {
         return;

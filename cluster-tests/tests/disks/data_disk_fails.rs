@@ -114,8 +114,8 @@ async fn a_full_disk_ends_the_process_and_the_node_goes_on_once_there_is_room() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_first_start_on_a_failing_disk_says_so_and_is_completed_on_one_that_is_well() {
-    let test = "a_first_start_on_a_failing_disk_says_so_and_is_completed_on_one_that_is_well";
+async fn first_start_reports_disk_error_and_can_be_retried() {
+    let test = "first_start_reports_disk_error_and_can_be_retried";
     let mut rng = Rng::of_test(test);
     let Some(disk) = Disk::mount(test) else { return };
     let mut node = new_node(&disk);

@@ -16,8 +16,8 @@ const WINDOW: u64 = 60;
 const CLIENTS: usize = 4;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_several_clients_were_acknowledged_survives_power_cuts_at_random_sync_boundaries() {
-    let test = "what_several_clients_were_acknowledged_survives_power_cuts_at_random_sync_boundaries";
+async fn concurrent_acked_writes_survive_random_power_cuts() {
+    let test = "concurrent_acked_writes_survive_random_power_cuts";
     let Some(disk) = Disk::mount(test) else { return };
     let mut rng = Rng::of_test(test);
     let cuts = std::env::var("HOLDFAST_POWER_CUTS").map_or(CUTS, |number| {

@@ -34,8 +34,8 @@ const WINDOW: u64 = 60;
 const PATIENCE: Duration = Duration::from_secs(240);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_entry_outlives_an_earlier_one_when_the_power_is_cut_around_a_switch() {
-    let test = "no_entry_outlives_an_earlier_one_when_the_power_is_cut_around_a_switch";
+async fn power_cut_during_wal_switch_leaves_no_gap() {
+    let test = "power_cut_during_wal_switch_leaves_no_gap";
     let mut rng = Rng::of_test(test);
     let Some(disk) = Disk::mount(test) else { return };
     let mut node = start(&disk).await;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use super::{read, root};
 
 #[test]
-fn every_relative_link_of_the_documents_leads_to_a_file_and_a_heading_in_it() {
+fn relative_links_resolve_to_files_and_headings() {
     let mut broken = Vec::new();
     let mut checked = 0;
     for document in markdown_files(&root()) {

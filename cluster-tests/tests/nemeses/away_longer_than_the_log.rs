@@ -9,11 +9,11 @@ const SHORT_LOG: &str =
     "metadata: {snapshot_entries: 100, snapshot_interval: 100ms, check_interval: 50ms, log_entries: 50}\n";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_away_longer_than_the_log_comes_back_while_writes_go_on() {
+async fn lagging_node_catches_up_by_snapshot_under_load() {
     let mut cluster = Cluster::prepare(3, SHORT_LOG).await;
     cluster.slow_down_idle_jobs();
     cluster.run_all().await;
-    let test = "a_node_that_was_away_longer_than_the_log_comes_back_while_writes_go_on";
+    let test = "lagging_node_catches_up_by_snapshot_under_load";
     let mut trial = Trial::on(test, cluster).await;
     trial.until_busy().await;
     let leader = trial.cluster.leader().await;

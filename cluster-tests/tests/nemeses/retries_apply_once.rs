@@ -65,7 +65,7 @@ const STORIES: [Story; 3] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn c4_what_was_committed_before_its_answer_was_lost_happens_once() {
+async fn commit_with_lost_response_applies_once() {
     // The delayed link must carry the command but no object data.
     let mut cluster = Cluster::start_shared().await;
     cluster.client(0).put("/stories", "").await.expect(200);
@@ -131,7 +131,7 @@ async fn happens_once(cluster: &mut Cluster, story: Story, path: &str) -> bool {
 /// The command itself is held up until its node has given it up and the client was told that nobody knows. It
 /// arrives later: what it names is there as a whole or not at all, and nothing is lost by it.
 #[tokio::test(flavor = "multi_thread")]
-async fn c4_a_command_that_arrives_after_it_was_given_up_harms_nothing() {
+async fn command_arriving_after_timeout_loses_no_data() {
     // The delayed link must carry the command but no object data.
     let cluster = Cluster::start_shared().await;
     cluster.client(0).put("/late", "").await.expect(200);

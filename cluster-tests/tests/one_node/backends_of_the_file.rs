@@ -115,7 +115,7 @@ async fn foreign(folder: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backend_that_cannot_be_used_keeps_no_node_from_serving_what_lies_elsewhere() {
+async fn unusable_backend_does_not_block_other_backends() {
     for place in ["missing", "empty", "foreign"] {
         let mut two = Two::start().await;
         two.node.stop().await;

@@ -27,7 +27,7 @@ fn key_line(node: &Node) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_that_has_a_key_stays_encrypted_and_one_without_is_stored_in_clear() {
+async fn disabling_encryption_affects_only_keyless_buckets() {
     let mut node = switched_off().await;
     node.run();
     node.ready().await;
@@ -53,7 +53,7 @@ async fn a_bucket_that_has_a_key_stays_encrypted_and_one_without_is_stored_in_cl
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_lacks_a_key_in_use_is_not_ready_until_it_has_it_or_nothing_needs_it() {
+async fn node_is_unready_while_a_needed_master_key_is_missing() {
     let mut node = switched_off().await;
     let key = key_line(&node);
     node.run();

@@ -18,7 +18,7 @@ const USERS: &str = "buckets:
 ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_who_created_a_bucket_deletes_it_and_nobody_one_of_the_configuration() {
+async fn only_creator_deletes_bucket_and_never_a_configured_one() {
     let users = format!(
         "{USERS}  - name: others
     credentials: [{{access_key_id: OTHERSOTHERSOTHERS01, secret_access_key: secret-of-others-0123456789abcdef}}]

@@ -22,7 +22,7 @@ fn with_key(node: &Node, access_key: &str) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_that_a_reload_adds_exists_at_once_and_its_key_opens_it_and_no_other() {
+async fn reload_adds_bucket_with_its_scoped_access_key() {
     let node = Node::start(&NodeConfig::default()).await;
     let s3 = node.client();
     s3.put("/other", "").await.expect(200);
@@ -97,7 +97,7 @@ async fn users_create_own_and_delete_what_is_theirs_and_touch_nobody_elses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_completed_upload_is_forgotten_after_its_time_and_no_job_fails_over_it() {
+async fn completed_upload_expires_without_job_failures() {
     let node = Node::start(&extra("uploads:\n  completed_retention: 1ms\n")).await;
     let s3 = node.client();
     s3.put("/parts", "").await.expect(200);
@@ -168,7 +168,7 @@ fn series(line: &str) -> (&str, Vec<(&str, &str)>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_metric_that_is_served_is_on_the_reference_page_with_its_kind_and_labels() {
+async fn served_metrics_match_the_reference_page() {
     let node = Node::start(&NodeConfig::default()).await;
     let s3 = node.client();
     s3.put("/canary-bucket", "").await.expect(200);

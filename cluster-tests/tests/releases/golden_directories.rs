@@ -24,7 +24,7 @@ const CONTENTS: &str = "contents";
 const LENGTHS: [usize; 6] = [0, 1, 4_096, 65_536, 65_537, 150_000];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn data_directories_of_earlier_releases_are_opened_and_hold_what_they_held() {
+async fn data_directories_of_earlier_releases_open_intact() {
     if let Ok(name) = std::env::var("UPDATE_GOLDEN") {
         write_golden(&folder().join(format!("{name}.tar.gz"))).await;
     }

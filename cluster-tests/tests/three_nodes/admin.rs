@@ -193,7 +193,7 @@ fn pki(folder: &Path, arguments: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_tells_the_same_of_the_cluster_and_exit_codes_tell_what_is_wrong() {
+async fn status_agrees_across_nodes_and_sets_exit_codes() {
     let mut cluster = Cluster::start().await;
     issue(&cluster.pki(), &["--admin", "ann"]);
     let leader = cluster.leader().await;
@@ -266,7 +266,7 @@ async fn addr_skips_a_node_that_is_starting() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn votes_and_leadership_go_where_an_admin_wants_them_or_he_is_told_why_not() {
+async fn admin_transfers_leadership_demotes_and_promotes() {
     let mut cluster = Cluster::start().await;
     let old = cluster.leader().await;
     let (heir, asked) = ((old + 1) % 3, (old + 2) % 3);
@@ -394,8 +394,8 @@ fn with_bucket(node: &Node, name: &str) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn h11_a_key_added_or_revoked_through_one_node_is_so_on_the_others_at_once() {
-    let mut rng = Rng::of_test("h11_a_key_added_or_revoked_through_one_node_is_so_on_the_others_at_once");
+async fn access_key_changes_apply_on_all_nodes_at_once() {
+    let mut rng = Rng::of_test("access_key_changes_apply_on_all_nodes_at_once");
     let cluster = Cluster::start().await;
     let changed = cluster.node(0);
     let without = changed.folder().join("holdfast.yaml");
@@ -417,7 +417,7 @@ async fn h11_a_key_added_or_revoked_through_one_node_is_so_on_the_others_at_once
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_renewed_certificate_is_shown_after_a_reload_although_the_configuration_is_broken() {
+async fn reload_renews_certificate_despite_invalid_config() {
     let mut cluster = Cluster::prepare(1, "").await;
     let shared = cluster.pki();
     let [old, new] = ["old", "new"].map(|name| shared.join(name));

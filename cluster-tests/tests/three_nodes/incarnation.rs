@@ -40,8 +40,8 @@ async fn assert_all_there(s3: &Client, objects: &BTreeMap<String, Vec<u8>>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_survivor_of_three_goes_on_and_the_others_do_no_harm_when_they_come_back() {
-    let mut rng = Rng::of_test("the_survivor_of_three_goes_on_and_the_others_do_no_harm_when_they_come_back");
+async fn sole_survivor_recovers_and_fences_returning_nodes() {
+    let mut rng = Rng::of_test("sole_survivor_recovers_and_fences_returning_nodes");
     // The survivor must reach every object.
     let mut cluster = Cluster::start_shared().await;
     cluster.client(0).put("/kept", "").await.expect(200);
@@ -249,8 +249,8 @@ async fn put_all_kinds(s3: &Client, bucket: &str, rng: &mut Rng) -> BTreeMap<Str
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_brings_a_cluster_back_that_has_lost_all_nodes_and_what_it_does_not_know_is_kept() {
-    let mut rng = Rng::of_test("a_backup_brings_a_cluster_back_that_has_lost_all_nodes");
+async fn restore_after_total_loss_quarantines_unknown_data() {
+    let mut rng = Rng::of_test("restore_after_total_loss_quarantines_unknown_data");
     let mut cluster = Cluster::prepare_shared_growing(3, "").await;
     grow(&mut cluster).await;
     let s3 = cluster.client(1);
@@ -355,7 +355,7 @@ async fn grow(cluster: &mut Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_with_the_file_of_a_living_node_is_refused_though_that_names_no_other() {
+async fn restore_is_rejected_while_any_member_is_running() {
     let mut cluster = Cluster::prepare_shared_growing(2, "").await;
     cluster.node_mut(0).run();
     cluster.node_mut(0).ready().await;

@@ -132,8 +132,8 @@ async fn whoever_may_not_join_is_told_why_and_nobody_founds_a_second_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_node_of_a_grown_cluster_that_lost_its_disk_founds_no_second_one() {
-    let test = "the_first_node_of_a_grown_cluster_that_lost_its_disk_founds_no_second_one";
+async fn wiped_founder_does_not_bootstrap_a_second_cluster() {
+    let test = "wiped_founder_does_not_bootstrap_a_second_cluster";
     let mut rig = Rig::start(test, 3, "").await;
     let token = rig.token(&["--uses", "2"]).await;
     for number in [1, 2] {
@@ -166,7 +166,7 @@ async fn the_first_node_of_a_grown_cluster_that_lost_its_disk_founds_no_second_o
 /// Follows `docs/guides/manual-setup.md#change-the-membership`, with a likely mistake: giving the new nodes the secret
 /// of `pki init`.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_knew_of_no_cluster_grows_and_whoever_has_another_secret_gets_no_vote() {
+async fn standalone_node_grows_and_rejects_a_wrong_secret() {
     let mut cluster = Cluster::prepare_shared_growing(3, "").await;
     let secret = cluster.pki().join("cluster.secret");
     let first = cluster.node_mut(0);
@@ -186,7 +186,7 @@ async fn a_node_that_knew_of_no_cluster_grows_and_whoever_has_another_secret_get
     assert!(first.stop().await.success());
 
     std::fs::write(&file, grown).unwrap();
-    let mut rig = Rig::on("a_node_that_knew_of_no_cluster_grows", cluster).await;
+    let mut rig = Rig::on("standalone_node_grows_and_rejects_a_wrong_secret", cluster).await;
     let token = rig.token(&["--uses", "2"]).await;
     for number in [1, 2] {
         rig.cluster.give_token(number, &token);

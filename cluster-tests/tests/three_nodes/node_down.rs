@@ -3,7 +3,7 @@
 use cluster_tests::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_write_into_a_new_bucket_does_not_wait_for_a_node_that_is_down() {
+async fn first_write_to_new_bucket_succeeds_with_a_node_down() {
     let mut cluster = Cluster::start().await;
     for down in 0..cluster.size() {
         cluster.node_mut(down).kill();

@@ -45,7 +45,7 @@ async fn a_node_without_a_majority_is_not_ready_and_is_again_once_there_is_one()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_cut_off_from_the_leader_is_not_ready_and_deposes_nobody_when_it_is_back() {
+async fn isolated_follower_is_unready_and_keeps_its_term() {
     let cluster = Cluster::start().await;
     let follower = (cluster.leader().await + 1) % 3;
     cluster.mesh().isolate(follower);

@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_body_is_starved_while_its_reader_waits_for_the_source_and_at_no_other_time() {
+    async fn body_is_starved_only_while_reader_awaits_the_source() {
         use futures_util::FutureExt;
         let (mut writer, mut body) = Body::channel(4);
         let progress = body.progress();

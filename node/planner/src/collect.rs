@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn c3_what_died_after_a_backup_is_kept_while_the_backup_is_young() {
+    fn recent_backup_holds_back_later_garbage() {
         let mut tables = MemoryTables::new();
         for died in [20, 21, 30, 31, 40] {
             put(&mut tables, &key(BACKEND, died, 0), &record(0));
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn c6_what_is_stamped_in_the_future_is_as_old_as_this_process_has_known_it() {
+    fn future_dated_garbage_ages_from_first_sighting() {
         let mut tables = MemoryTables::new();
         for index in [10, 11, 30, 31, 50, 51, 60] {
             put(&mut tables, &key(BACKEND, index, 0), &record(20_000));
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn c6_a_clock_that_jumped_forward_ends_no_read() {
+    fn forward_clock_jump_does_not_cut_reads_short() {
         let mut tables = MemoryTables::new();
         put(&mut tables, &key(BACKEND, 51, 0), &record(0));
         for (ago, expected) in [(999, vec![]), (1_000, vec![51])] {
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_batch_says_where_to_look_on_and_what_was_looked_at_is_passed_over() {
+    fn full_batch_returns_a_cursor_for_the_next_one() {
         let mut tables = MemoryTables::new();
         let count = CONFIRM_ROWS as u32 + 3;
         for attempt in 0..count {

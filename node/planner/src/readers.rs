@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn the_slowest_open_session_decides_and_one_that_is_silent_counts_with_its_opening() {
+    fn horizon_is_the_minimum_over_open_sessions() {
         let mut tables = MemoryTables::new();
         assert_eq!(horizon(&tables, &[(1, 50)]), 0, "nobody has a session");
         open(&mut tables, 1, 10, None);

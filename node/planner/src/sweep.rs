@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn c6_a_first_sweep_that_is_stamped_in_the_future_is_as_old_as_this_process_has_known_it() {
+    fn future_dated_first_sweep_ages_from_first_sighting() {
         let mut tables = world();
         for number in [1, 2, 3] {
             let record = EpochRecord {

@@ -76,7 +76,7 @@ fn with_tls(folder: &TempDir, address: SocketAddr, min_version: &str) -> String 
 }
 
 #[test]
-fn a_renewed_certificate_is_served_after_a_reload_and_no_connection_is_dropped() {
+fn reload_renews_certificate_without_dropping_connections() {
     let folder = TempDir::new().unwrap();
     let address = free_address();
     let first = issue(folder.path());

@@ -152,7 +152,7 @@ fn what_the_readme_tells_to_type_ends_in_a_node_that_serves() {
 }
 
 #[test]
-fn slow_what_the_guide_of_one_node_tells_to_type_ends_in_a_service_that_serves() {
+fn slow_single_node_guide_yields_a_working_service() {
     let root = Root::new();
     for name in ["deploy/examples/one-node.yaml", "deploy/package/holdfast.service"] {
         let path = root.path(name);
@@ -210,7 +210,7 @@ fn slow_what_the_guide_of_one_node_tells_to_type_ends_in_a_service_that_serves()
 }
 
 #[test]
-fn what_the_guide_of_certificates_tells_to_type_ends_in_files_that_a_check_accepts_after_every_step() {
+fn certificate_guide_yields_valid_config_at_every_step() {
     let root = Root::new();
     // Every reload is one of a node: what it would read is checked there.
     root.command(
@@ -258,7 +258,7 @@ fn what_the_guide_of_certificates_tells_to_type_ends_in_files_that_a_check_accep
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_the_guide_of_disasters_tells_to_type_ends_in_a_cluster_that_serves() {
+async fn recovery_guide_yields_a_working_cluster() {
     let root = Root::new();
     let yaml = "server: {listen_addr: '127.0.0.1:0'}\ndata_dir: /var/lib/holdfast/metadata\n\
                 backends: [{name: shelf, path: /srv/holdfast}]\n\

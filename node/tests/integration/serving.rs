@@ -37,7 +37,7 @@ fn the_service_manager_is_told_of_every_step() {
 }
 
 #[test]
-fn the_service_manager_hears_that_the_process_lives_as_often_as_it_asks_for() {
+fn watchdog_is_notified_at_the_requested_interval() {
     let folder = TempDir::new().unwrap();
     let path = file(&folder, &served(&folder));
     let manager = Manager::in_folder(&folder);
@@ -84,7 +84,7 @@ fn a_node_told_to_stop_is_unready_at_once_serves_on_and_ends_with_0() {
 }
 
 #[test]
-fn a_reload_changes_the_level_of_the_log_and_a_broken_file_changes_nothing() {
+fn reload_changes_log_level_and_rejects_invalid_config() {
     let folder = TempDir::new().unwrap();
     let port = free_address();
     let base = served(&folder).replace("127.0.0.1:0", &port.to_string());

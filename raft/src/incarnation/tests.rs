@@ -60,7 +60,7 @@ async fn stopped(folder: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slow_a_crash_after_any_step_of_a_recovery_leaves_the_old_life_or_the_new_one() {
+async fn slow_recovery_is_atomic_across_crashes() {
     for dies_after in STEPS {
         let folder = scratch_folder();
         stopped(folder.path()).await;
@@ -177,7 +177,7 @@ fn kept(rows: Vec<(Vec<u8>, Vec<u8>)>) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slow_a_restore_brings_back_the_state_of_its_backup_after_a_crash_at_any_step_too() {
+async fn slow_restore_survives_a_crash_at_any_step() {
     let source = scratch_folder();
     let node = pristine(source.path())
         .bootstrap(NodeOptions::default())

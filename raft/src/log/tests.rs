@@ -160,7 +160,7 @@ async fn a_log_that_is_purged_entirely_goes_on_after_the_purged_entry() {
 }
 
 #[tokio::test]
-async fn an_entry_that_does_not_follow_is_refused_and_nothing_of_the_append_stays() {
+async fn non_contiguous_append_is_rejected_atomically() {
     let folder = scratch_folder();
     let mut log = create(folder.path());
     append(&mut log, vec![blank(1, 0)]).await;
@@ -196,7 +196,7 @@ async fn limited_reads_stop_at_their_bytes_from_memory_and_from_the_disk() {
 }
 
 #[tokio::test]
-async fn a_stream_for_apply_walks_over_memory_and_disk_and_refuses_a_purged_beginning() {
+async fn entry_stream_spans_cache_and_disk_and_rejects_purged() {
     let folder = scratch_folder();
     let mut log = create(folder.path());
     append(
@@ -418,7 +418,7 @@ async fn a_missing_format_is_damage_and_a_newer_one_is_said_to_be_newer() {
 }
 
 #[tokio::test]
-async fn a_wal_that_is_damaged_in_the_middle_is_refused_and_one_cut_off_at_the_end_is_not() {
+async fn wal_tolerates_a_torn_tail_but_not_corruption() {
     let folder = scratch_folder();
     {
         let mut log = create(folder.path());

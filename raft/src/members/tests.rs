@@ -170,7 +170,7 @@ fn a_leader_that_leaves_hands_over_first() {
 }
 
 #[test]
-fn votes_are_exchanged_in_one_step_and_not_before_the_successor_has_caught_up() {
+fn voter_swap_is_atomic_and_waits_for_catch_up() {
     let dead = facts(&[1, 2, 3], &[4])
         .leaves(3)
         .with(3, |row| row.replaced_by = Some(NodeId(4)))

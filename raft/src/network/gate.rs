@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_of_a_member_is_admitted_and_each_wrong_part_of_a_header_is_refused() {
+    fn gate_admits_members_and_rejects_wrong_header_fields() {
         let folder = tempfile::tempdir().unwrap();
         let gate = gate(folder.path());
         let caller = name("node-1");
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_members_are_served_and_whoever_may_be_one_soon_is_told_to_try_again() {
+    async fn unknown_caller_gets_retryable_error_on_member_calls() {
         let folder = tempfile::tempdir().unwrap();
         let store = member(folder.path());
         // Binds the cluster to node-1 alone.

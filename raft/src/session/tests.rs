@@ -182,7 +182,7 @@ async fn a_rejection_is_an_outcome() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_never_reached_the_log_is_certainly_not_applied_and_its_number_is_free() {
+async fn unproposed_command_is_not_applied_and_frees_its_number() {
     let network = Network::new([]).then(Fate::NotLeader);
     let session = session(&network);
     let error = session.execute(create_bucket("bucket")).await.unwrap_err();
@@ -211,7 +211,7 @@ async fn an_overloaded_node_says_so_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_command_that_was_given_up_before_it_was_applied_is_cancelled_for_ever() {
+async fn timed_out_unapplied_command_is_cancelled_for_good() {
     let network = Network::new([]).then(Fate::Lost);
     let session = session(&network);
     let error = session.execute(create_bucket("bucket")).await.unwrap_err();
@@ -228,7 +228,7 @@ async fn a_command_that_was_given_up_before_it_was_applied_is_cancelled_for_ever
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_command_that_was_given_up_after_it_was_applied_is_settled_with_its_outcome() {
+async fn timed_out_applied_command_settles_with_its_outcome() {
     let network = Network::new([Fate::AnswerLost]).then(Fate::Lost);
     let session = session(&network);
     let error = session.execute(create_bucket("bucket")).await.unwrap_err();
@@ -313,7 +313,7 @@ async fn a_node_that_shuts_down_fails_at_once_without_concluding_anything() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn opening_is_repeated_until_it_is_answered_and_a_superseded_boot_is_told() {
+async fn open_retries_and_rejects_a_superseded_boot() {
     let boot = |number: u64| Boot {
         number,
         nonce: raft_types::BootNonce([u8::try_from(number).unwrap(); 16]),

@@ -239,7 +239,7 @@ async fn a_snapshot_of_another_index_or_cluster_is_not_installed() {
 }
 
 #[tokio::test]
-async fn a_snapshot_of_a_later_release_is_refused_with_what_to_do_and_changes_nothing() {
+async fn snapshot_from_a_newer_release_is_rejected() {
     let source = scratch_folder();
     let from = filled(source.path(), 2..10).await;
     crate::testing::outgrow(&from);
@@ -265,7 +265,7 @@ async fn a_snapshot_of_a_later_release_is_refused_with_what_to_do_and_changes_no
 }
 
 #[tokio::test]
-async fn what_a_crash_leaves_of_a_build_or_an_install_is_removed_at_the_next_start() {
+async fn startup_removes_partial_snapshot_builds_and_installs() {
     let folder = scratch_folder();
     let path = {
         let store = filled(folder.path(), 2..10).await;
@@ -298,7 +298,7 @@ async fn what_a_crash_leaves_of_a_build_or_an_install_is_removed_at_the_next_sta
 }
 
 #[tokio::test]
-async fn a_crash_between_the_published_snapshot_and_the_pointer_ends_with_the_snapshot_installed() {
+async fn install_completes_after_crash_before_pointer_update() {
     let source = scratch_folder();
     let from = filled(source.path(), 2..50).await;
     let snapshot = from.snapshots.build(&from.state).unwrap();

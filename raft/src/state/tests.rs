@@ -156,7 +156,7 @@ async fn an_entry_that_was_applied_is_not_applied_again() {
 }
 
 #[tokio::test]
-async fn a_command_that_this_release_does_not_know_halts_the_node_and_changes_nothing() {
+async fn unknown_command_halts_the_node_without_changes() {
     let folder = scratch_folder();
     let mut options = options(&folder.path().join("data"));
     options.fatal = crate::Fatal::with(|cause| {
@@ -182,7 +182,7 @@ async fn a_command_that_this_release_does_not_know_halts_the_node_and_changes_no
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_know_the_level_that_is_raised_halts_and_says_what_to_do() {
+async fn unknown_feature_level_halts_the_node_with_advice() {
     let folder = scratch_folder();
     let mut options = options(&folder.path().join("data"));
     options.fatal = crate::Fatal::with(|cause| {
@@ -226,7 +226,7 @@ async fn a_view_does_not_change_and_a_new_one_sees_what_was_published() {
 }
 
 #[tokio::test]
-async fn a_query_that_needs_the_disk_leaves_the_runtime_and_gives_the_same_answer() {
+async fn uncached_query_moves_off_the_runtime_thread() {
     let folder = scratch_folder();
     let expected = {
         let store = member(folder.path());
@@ -337,7 +337,7 @@ async fn many_rows_in_one_call_are_written_in_several_batches_and_all_arrive() {
 }
 
 #[tokio::test]
-async fn the_applied_index_is_published_after_the_rows_and_before_the_next_call() {
+async fn applied_index_is_published_after_its_rows() {
     let folder = scratch_folder();
     let store = member(folder.path());
     let mut applied = store.state.applied();
@@ -409,7 +409,7 @@ fn a_cursor_over_the_database_behaves_as_one_over_memory() {
 }
 
 #[tokio::test]
-async fn h11_a_view_says_when_its_own_settings_were_changed_however_late_it_is_asked() {
+async fn view_keeps_its_own_settings_revision() {
     let folder = scratch_folder();
     let store = member(folder.path());
     let mut machine = machine(&store);

@@ -123,7 +123,7 @@ fn half_written_databases_of_an_unfinished_creation_are_thrown_away() {
 }
 
 #[test]
-fn a_missing_part_of_a_complete_directory_is_refused_and_never_created_again() {
+fn missing_subdirectory_is_an_error_and_not_recreated() {
     for part in ["raftlog", "state", "snapshots"] {
         let folder = scratch_folder();
         drop(member(folder.path()));
@@ -303,7 +303,7 @@ async fn a_refusal_says_what_to_do() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crash_after_any_step_of_bootstrap_leaves_a_directory_that_opens_or_bootstraps_again() {
+async fn bootstrap_survives_a_crash_at_any_step() {
     let steps = [
         BootstrapStep::ClusterDrawn,
         BootstrapStep::LogBound,
@@ -350,7 +350,7 @@ async fn a_crash_after_any_step_of_bootstrap_leaves_a_directory_that_opens_or_bo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_half_written_bootstrap_is_not_started_and_a_member_is_not_bootstrapped_again() {
+async fn partial_bootstrap_cannot_start_and_member_cannot_redo_it() {
     let folder = scratch_folder();
     let died = pristine(folder.path())
         .bootstrap_with(NodeOptions::default(), &mut |_| Err(crash()))

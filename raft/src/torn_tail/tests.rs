@@ -148,7 +148,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(cluster_tests_kit::data::cases(96)))]
 
     #[test]
-    fn whatever_part_of_the_unsynced_a_power_cut_keeps_all_that_was_synced_is_there(
+    fn synced_writes_survive_any_torn_tail(
         writes in prop::collection::vec((size(), prop::bool::weighted(0.2)), 1..40),
         block in prop_oneof![Just(512_usize), Just(4096)],
         lost in prop::collection::vec(any::<bool>(), 1..50),
@@ -207,7 +207,7 @@ fn wrong_bytes_are_damage_wherever_they_stand() {
 }
 
 #[test]
-fn rocksdb_skips_what_reads_as_zeros_up_to_the_next_block_and_is_kept_from_it() {
+fn zeroed_wal_gap_is_truncated_instead_of_skipped() {
     let mut writer = Writer::new();
     writer.write(1_000);
     writer.sync();

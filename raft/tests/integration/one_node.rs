@@ -100,7 +100,7 @@ async fn a_cluster_of_one_is_founded_written_read_and_shut_down() {
 }
 
 #[tokio::test]
-async fn everything_acknowledged_is_there_after_an_orderly_stop_and_after_a_kill() {
+async fn acknowledged_commands_survive_shutdown_and_kill() {
     let folder = tempfile::tempdir().unwrap();
     let node = bootstrap(folder.path()).await;
     let one = session(&node).await;

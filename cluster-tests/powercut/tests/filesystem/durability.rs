@@ -13,7 +13,7 @@ const O_DSYNC: i32 = 0o10_000;
 const O_SYNC: i32 = 0o4_010_000;
 
 #[test]
-fn a_file_survives_with_its_content_and_its_name_synced_and_not_with_one_of_them() {
+fn file_needs_both_data_and_directory_sync() {
     let Some(rig) = Rig::new("durability::both") else {
         return;
     };
@@ -43,7 +43,7 @@ fn closing_a_file_makes_nothing_durable() {
 }
 
 #[test]
-fn the_usual_atomic_replacement_leaves_the_old_or_the_new_content_at_every_step() {
+fn atomic_replace_leaves_old_or_new_content() {
     let Some(rig) = Rig::new("durability::replace") else {
         return;
     };

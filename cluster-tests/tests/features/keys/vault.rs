@@ -103,7 +103,7 @@ fn active(list: &Value) -> &Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_follows_a_rotation_and_outlasts_a_revoked_token_and_a_sealed_vault() {
+async fn cluster_survives_vault_rotation_revocation_and_seal() {
     let Some(vault) = Vault::start().await else { return };
     let (store, tokens) = (Store::fs("disk"), [vault.token(), vault.token()]);
     let mut cluster = prepare(3, &store, &vault.section(&tokens[0])).await;

@@ -37,7 +37,7 @@ pub(crate) fn curl(address: SocketAddr, token: &str, request: &str, body: &str) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_api_serves_grpc_calls_and_the_orchestrators_endpoints_to_the_token_only() {
+async fn admin_api_serves_its_endpoints_only_with_the_token() {
     let (first, second) = (Store::fs("first"), Store::fs("second"));
     let mut cluster = Cluster::start_over(1, &[&first, &second], "logging: {level: info}\n").await;
     let (address, client) = (cluster.node(0).address(), cluster.client(0));

@@ -34,7 +34,7 @@ pub(crate) async fn until_answer(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pause_outlives_its_leader_and_a_backend_that_is_down_holds_up_only_itself() {
+async fn pause_survives_failover_and_outage_blocks_one_backend() {
     let (disk, bucket) = (Store::fs("disk"), Store::s3("bucket"));
     let extra = "replication: {factor: 2}\nbackend_circuit_breaker: {open_timeout: 200ms}\n";
     let mut cluster = Cluster::start_over(3, &[&disk, &bucket], extra).await;

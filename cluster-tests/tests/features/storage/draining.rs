@@ -14,7 +14,7 @@ const OBJECTS: usize = 12;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backend_is_replaced_without_a_restart_and_its_drain_outlives_the_leader() {
+async fn online_backend_replacement_survives_leader_failover() {
     let (old, new) = (Store::s3("old"), Store::fs("new"));
     let mut cluster = Cluster::start_over(3, &[&old], "").await;
     cluster.client(0).put("/kept", "").await.expect(200);

@@ -14,7 +14,7 @@ const OBJECTS: usize = 120;
 const LENGTH: usize = 10 << 10;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_backend_fills_one_runs_out_of_requests_and_a_fourth_is_rebalanced_onto() {
+async fn writes_respect_limits_and_rebalance_fills_new_backend() {
     let small = Store::s3("small").with("quota_bytes", "300KiB");
     let metered = Store::s3("metered").with(
         "request_limits",

@@ -136,8 +136,8 @@ async fn complete_again(s3: &Client, bucket: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_wiped_nodes_come_back_from_backends_and_master_key_and_grow_to_three_again() {
-    let mut rng = Rng::of_test("three_wiped_nodes_come_back_from_backends_and_master_key");
+async fn wiped_cluster_rebuilds_from_backends_and_master_key() {
+    let mut rng = Rng::of_test("wiped_cluster_rebuilds_from_backends_and_master_key");
     let (disk, cloud) = (Store::fs("disk"), Store::s3("cloud"));
     let mut cluster = Cluster::start_over(3, &[&disk, &cloud], "replication: {factor: 2}\n").await;
     until_listed(&cluster, "backends", "state", &["active"], 2).await;
@@ -252,8 +252,8 @@ async fn three_wiped_nodes_come_back_from_backends_and_master_key_and_grow_to_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_is_brought_up_to_date_also_from_a_backend_and_a_bucket_that_it_does_not_know() {
-    let mut rng = Rng::of_test("a_backup_is_brought_up_to_date");
+async fn rebuild_adds_backend_and_bucket_newer_than_the_backup() {
+    let mut rng = Rng::of_test("rebuild_adds_backend_and_bucket_newer_than_the_backup");
     let (disk, cloud) = (Store::fs("disk"), Store::s3("cloud"));
     let mut cluster = Cluster::start_over(3, &[&disk], "").await;
     let s3 = cluster.client(1);
@@ -295,8 +295,8 @@ async fn a_backup_is_brought_up_to_date_also_from_a_backend_and_a_bucket_that_it
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_beyond_the_factor_of_a_backup_are_told_and_stay_where_it_is_raised_in_time() {
-    let mut rng = Rng::of_test("copies_beyond_the_factor_of_a_backup");
+async fn rebuild_keeps_surplus_replicas_if_factor_is_raised() {
+    let mut rng = Rng::of_test("rebuild_keeps_surplus_replicas_if_factor_is_raised");
     let (disk, cloud) = (Store::fs("disk"), Store::s3("cloud"));
     let mut cluster = Cluster::start_over(3, &[&disk, &cloud], "replication: {factor: 1}\n").await;
     until_listed(&cluster, "backends", "state", &["active"], 2).await;

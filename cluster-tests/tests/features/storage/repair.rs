@@ -33,7 +33,7 @@ async fn read_all(cluster: &Cluster, node: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_of_a_backend_that_is_away_are_replaced_and_what_it_has_lost_is_found_on_its_return() {
+async fn repair_covers_backend_outage_and_loss_found_on_return() {
     let (far, near, spare) = (Store::s3("far"), Store::fs("near"), Store::s3("spare"));
     let mut cluster = Cluster::start_over(3, &[&far, &near], SETTINGS).await;
     let leader = cluster.leader().await;
@@ -81,7 +81,7 @@ async fn until_alarm(cluster: &Cluster, expected: f64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_emptied_backend_raises_the_alarm_on_every_node_and_is_filled_when_an_operator_says_so() {
+async fn emptied_backend_raises_alarm_and_refills_on_resume() {
     /// More than the 32 that are no mass yet.
     const OBJECTS: usize = 40;
     let (emptied, sound) = (Store::fs("emptied"), Store::s3("sound"));

@@ -206,7 +206,7 @@ async fn drain_needs_a_backend_that_accepts_each_size() {
 }
 
 #[tokio::test]
-async fn c7_a_removal_waits_for_an_upload_that_began_before_the_drain() {
+async fn removal_waits_for_upload_started_before_the_drain() {
     let world = world().await;
     empty(&world).await;
     let (feeder, fed) = TestBody::fed(10);
@@ -328,7 +328,7 @@ async fn a_removal_that_is_cut_off_is_taken_up_again_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn c7_a_dead_backend_is_given_up_with_a_list_of_what_is_lost() {
+async fn abandoning_a_dead_backend_lists_lost_objects() {
     let world = world().await;
     world.copy(world.blobs_of("a")[0], 1).await;
     world.put("dead", &bytes(2, 10)).await.unwrap();
@@ -385,7 +385,7 @@ async fn attach_writes_a_lost_keyring_again() {
 }
 
 #[tokio::test]
-async fn c2_attach_writes_a_missing_identity_but_not_into_an_empty_or_foreign_place() {
+async fn attach_restores_identity_unless_empty_or_foreign() {
     let world = world().await;
     let memory = &world.backends[0].memory;
     let ours = memory.bytes(IDENTITY);
@@ -404,7 +404,7 @@ async fn c2_attach_writes_a_missing_identity_but_not_into_an_empty_or_foreign_pl
 }
 
 #[tokio::test]
-async fn c2_attach_refuses_a_place_that_was_emptied_and_written_to_since() {
+async fn attach_rejects_backend_wiped_and_written_again() {
     let world = world().await;
     let memory = &world.backends[0].memory;
     for key in memory.keys() {
@@ -428,7 +428,7 @@ async fn attach_bears_a_single_missing_copy_and_suspects_it() {
 }
 
 #[tokio::test]
-async fn attach_mends_a_damaged_identity_unless_a_later_incarnation_wrote_there() {
+async fn attach_repairs_identity_unless_incarnation_is_stale() {
     let world = world().await;
     let memory = &world.backends[0].memory;
     let ours = memory.bytes(IDENTITY);

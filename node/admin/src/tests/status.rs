@@ -200,7 +200,7 @@ fn each_trouble_is_told_once_and_by_the_node_that_has_it() {
 }
 
 #[test]
-fn a_node_that_was_never_heard_of_is_away_and_one_that_says_nothing_of_itself_is_told_of() {
+fn status_reports_unreachable_and_non_reporting_nodes() {
     let told = problems(|facts| {
         seat(facts, 3).heard = None;
         facts.probe_errors.insert(NodeId(3), "refused".to_owned());
@@ -241,7 +241,7 @@ fn learners_and_those_who_leave_are_told_apart() {
 }
 
 #[test]
-fn those_who_are_getting_a_vote_are_shown_so_and_are_needed_for_a_majority() {
+fn promoting_nodes_are_shown_and_count_toward_quorum() {
     let growing = |heard| {
         status(|facts| {
             for id in [2, 3] {
@@ -260,7 +260,7 @@ fn those_who_are_getting_a_vote_are_shown_so_and_are_needed_for_a_majority() {
 }
 
 #[test]
-fn without_a_leader_that_is_the_only_trouble_and_the_node_that_was_asked_tells_of_itself() {
+fn leaderless_status_shows_one_problem_and_local_report() {
     let alone = |facts: &mut Facts<'_>| {
         // The view of a follower whose leader has died.
         facts.overview = None;

@@ -41,7 +41,7 @@ fn held(levels: &Levels) -> Vec<Option<String>> {
 }
 
 #[test]
-fn whoever_knows_less_than_another_or_is_not_heard_of_holds_the_next_level_back() {
+fn outdated_or_unreachable_node_blocks_next_level() {
     assert_eq!(held(&levels(2, [3, 3, 3])), [None, None, None]);
     assert_eq!(held(&levels(3, [3, 3, 3])), [None, None, None]);
     let [upgraded, earlier, silent] = held(&levels(2, [4, 3, 0])).try_into().unwrap();

@@ -121,7 +121,7 @@ async fn what_a_client_or_one_key_can_cause_does_not_count() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn probes_come_after_the_timeout_with_jitter_and_the_outage_keeps_its_age() {
+async fn probes_are_jittered_and_keep_the_outage_start() {
     let watched = Watched::new();
     watched.fail(3, UNAVAILABLE).await;
     let opened = Instant::now();
@@ -216,7 +216,7 @@ async fn switched_off_it_closes_and_stays_closed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_break_counts_after_a_pause_of_the_backend_and_not_after_one_of_the_reader() {
+async fn stream_error_counts_after_backend_stall_not_reader_stall() {
     for (reader, backend, outlook) in [(60, 0, Outlook::Good), (1, 60, Outlook::Doubtful)] {
         let watched = Watched::new();
         let name = watched.backend.name();

@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_put_takes_spare_memory_while_it_comes_fast_and_gives_it_back_when_it_does_not() {
+    async fn put_borrows_memory_in_bursts_and_returns_it_when_idle() {
         let memory = BodyMemory::new(4 * WRITE_BATCH);
         let (backend, _folder) = directory(&memory).await;
         let key = BackendKey::parse("k").unwrap();

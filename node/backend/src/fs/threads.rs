@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_thread_that_hangs_keeps_its_place_after_nobody_waits_for_it_any_more() {
+    async fn hung_thread_keeps_its_slot_after_cancellation() {
         let threads = threads(PATIENT);
         let (release, hanging) = hang(&threads, PATIENT.threads);
         drop(hanging);

@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_made_by_somebody_else_or_removed_since_is_synced_before_it_is_relied_on() {
+    fn foreign_or_recreated_folder_is_synced_before_use() {
         let (folder, [tree, _]) = trees();
         assert!(!tree.durable.contains("a/b"));
         tree.open_durable_folder("a/b").unwrap();

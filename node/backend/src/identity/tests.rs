@@ -241,7 +241,7 @@ async fn of_clusters_that_attach_at_once_one_wins_and_the_other_knows() {
 }
 
 #[tokio::test]
-async fn what_is_left_of_an_identity_that_was_being_written_is_removed_and_nothing_else() {
+async fn cleanup_removes_only_unfinished_identity_writes() {
     let (backend, prefix) = backend();
     let key = BackendKey::identity(&prefix).unwrap();
     write_identity(&backend, &prefix, &identity()).await.unwrap();

@@ -89,7 +89,7 @@ fn is_refused<T: std::fmt::Debug>(outcome: node_backend::Result<T>) -> bool {
 }
 
 #[tokio::test]
-async fn the_identity_is_read_before_the_first_use_and_again_before_each_delete_and_no_oftener() {
+async fn identity_is_read_only_on_first_use_and_before_deletes() {
     let (guard, memory, script) = guarded();
     write_identity(&memory, &prefix(), &identity()).await.unwrap();
     assert_eq!(guard.verdict(), None);
@@ -240,7 +240,7 @@ fn limited(concurrent: usize, waiting: usize) -> (Arc<Limit<Count<Faulty<MemoryB
 }
 
 #[tokio::test]
-async fn at_most_so_many_requests_run_at_most_so_many_wait_and_the_rest_is_throttled() {
+async fn requests_beyond_concurrency_and_queue_are_throttled() {
     let (limit, script) = limited(2, 3);
     let rule = script.on(Operation::Put, When::First(2), Fault::Stall);
     let counters = limit.inner().counters();
@@ -298,7 +298,7 @@ async fn who_stops_waiting_leaves_the_queue() {
 }
 
 #[tokio::test]
-async fn a_streamed_get_holds_its_slot_until_its_body_has_ended_or_been_dropped() {
+async fn streamed_get_holds_slot_until_body_ends_or_drops() {
     let folder = tempfile::tempdir().unwrap();
     let options = FsOptions {
         path: folder.path().to_owned(),

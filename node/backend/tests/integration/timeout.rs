@@ -102,7 +102,7 @@ async fn a_put_may_last_for_ever_while_bytes_move_and_while_its_source_is_slow()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_put_ends_when_the_backend_takes_nothing_more_or_never_says_that_it_is_durable() {
+async fn put_times_out_when_backend_stalls_mid_body_or_at_end() {
     for sink in [Sink::HangsAfterFirst, Sink::HangsAtTheEnd] {
         let (backend, _) = manual(sink);
         let pieces = (0..10).map(|_| Ok(piece()));

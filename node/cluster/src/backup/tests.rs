@@ -171,7 +171,7 @@ async fn back_up(world: &World) -> (Vec<u8>, Arc<ClusterSecret>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn c3_a_restore_finds_every_byte_and_what_it_does_not_know_stays() {
+async fn restore_finds_all_objects_and_keeps_unknown_data() {
     let old = World::new().await;
     let body = |seed: u64| bytes(seed, 10_000 + seed as usize);
     for (seed, key) in (0..).zip(["kept", "overwritten", "deleted"]) {
@@ -232,7 +232,7 @@ async fn c3_a_restore_finds_every_byte_and_what_it_does_not_know_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn c3_the_end_of_a_quarantine_deletes_what_the_restored_state_has_never_heard_of() {
+async fn ending_quarantine_deletes_data_unknown_to_the_backup() {
     let old = World::new().await;
     old.put("kept", &bytes(1, 5_000)).await.unwrap();
     let (backup, secret) = back_up(&old).await;

@@ -115,7 +115,7 @@ fn every_broken_user_and_bucket_is_refused() {
 }
 
 #[test]
-fn names_that_the_listener_answers_itself_are_reserved_while_it_is_shared() {
+fn bucket_names_served_by_the_listener_are_reserved() {
     let wrong = |extra: &str, bucket: &str| {
         problems_beside_minimal(&format!("{extra}\nbuckets: [{{name: {bucket}}}]"))
             .iter()

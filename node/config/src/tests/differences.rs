@@ -81,7 +81,7 @@ fn another_order_of_the_backends_is_a_difference() {
 }
 
 #[test]
-fn settings_are_shown_without_secrets_and_can_be_read_again_where_the_data_lies_beside_them() {
+fn shown_settings_hide_secrets_and_document_round_trips() {
     // As the guide has it: below the folder that is the default of a node that says nothing.
     let yaml =
         "data_dir: /var/lib/holdfast/metadata\nbackends: [{name: disk, path: /var/lib/holdfast/objects}]\n";

@@ -374,7 +374,7 @@ fn without_a_name_or_certificates_nobody_would_know_the_node() {
 }
 
 #[test]
-fn backends_that_other_nodes_do_not_see_are_refused_with_several_nodes_and_not_with_one() {
+fn unshared_backends_are_rejected_only_with_multiple_nodes() {
     let files = Files::new();
     let backends = "backends: [{name: shelf, path: /srv/a, shared: true}, {name: own, path: /srv/b}, {name: ram, \
                     type: memory}]";
@@ -445,7 +445,7 @@ fn certificates_that_peers_would_refuse_stop_the_check_at_their_key() {
 }
 
 #[test]
-fn the_shipped_file_is_whole_with_what_the_guide_of_disasters_puts_in_the_place_of_its_peers() {
+fn shipped_config_loads_with_the_recovery_join_snippet() {
     let files = Files::new();
     let read = |path: &str| {
         let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");

@@ -174,7 +174,7 @@ fn what_is_printed_has_every_default_and_no_secret() {
 }
 
 #[test]
-fn what_is_printed_can_be_read_again_and_means_the_same_but_for_the_secrets() {
+fn printed_config_round_trips_except_for_secrets() {
     let first = load(WHOLE).unwrap();
     let printed = first.effective.to_string();
     let second = load(&printed).unwrap_or_else(|problems| panic!("{problems}\n{printed}"));

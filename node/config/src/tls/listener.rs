@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_reload_keeps_the_certificate_in_use_and_a_good_one_replaces_it() {
+    fn only_a_successful_reload_replaces_the_certificate() {
         let files = files();
         let tls = ReloadableTls::load(files.config.clone()).unwrap();
         let first = tls.current();

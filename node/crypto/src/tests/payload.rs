@@ -268,7 +268,7 @@ fn payload_framing_is_exact() {
 }
 
 #[test]
-fn a_footer_longer_than_one_ranged_read_is_refused_before_anything_is_sent() {
+fn footer_plan_rejects_oversized_or_invalid_fields() {
     let facts = |len: usize| FooterFacts {
         cluster: ClusterId([1; 16]),
         bucket: BucketId(1),

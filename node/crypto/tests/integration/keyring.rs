@@ -101,7 +101,7 @@ fn damaged_and_locked_keys_are_distinct() {
 }
 
 #[test]
-fn a_bucket_key_unwraps_for_its_own_bucket_id_version_master_and_domain_only() {
+fn bucket_key_unwraps_only_in_its_own_context() {
     let [master] = masters();
     let good = contents(&master);
     let masters = [master];

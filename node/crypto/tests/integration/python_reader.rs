@@ -56,9 +56,8 @@ fn reader(python: &Path, arguments: &[&Path]) -> Output {
 }
 
 #[test]
-fn the_python_reader_reads_the_golden_files_and_refuses_their_alterations() {
-    let Some(python) = python("the_python_reader_reads_the_golden_files_and_refuses_their_alterations")
-    else {
+fn reader_accepts_golden_files_and_rejects_tampering() {
+    let Some(python) = python("reader_accepts_golden_files_and_rejects_tampering") else {
         return;
     };
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");

@@ -162,7 +162,7 @@ fn only_what_is_missing_beyond_pending_attempts_is_made() {
 }
 
 #[test]
-fn a_copy_counts_while_its_backend_is_down_is_replaced_when_it_is_away_and_stays_when_it_returns() {
+fn replica_is_replaced_only_after_a_long_outage() {
     let mut case = Case::new(2, 3, &[(0, Present), (1, Present)]);
     case.policy.backends[0].availability = Availability::Down;
     assert_eq!(case.run(), NOTHING);
@@ -185,14 +185,14 @@ fn a_move_reads_the_bytes_once() {
 }
 
 #[test]
-fn a_suspect_that_was_replaced_in_place_goes_although_the_blob_stays_short() {
+fn replaced_suspect_is_removed_while_under_replicated() {
     let mut case = Case::new(3, 2, &[(0, Suspect), (1, Present)]);
     case.damage(0);
     assert_eq!(case.run(), ["verify 0", "copy 1 to 0", "remove 0", "NoTarget"]);
 }
 
 #[test]
-fn a_suspect_on_a_full_backend_stays_until_there_is_room_for_its_replacement() {
+fn suspect_on_full_backend_stays_until_replaced() {
     let mut case = Case::new(2, 2, &[(0, Suspect), (1, Present)]);
     case.damage(0);
     case.policy.backends[0].used = 110;
@@ -203,7 +203,7 @@ fn a_suspect_on_a_full_backend_stays_until_there_is_room_for_its_replacement() {
 }
 
 #[test]
-fn m4_suspects_never_remove_each_other() {
+fn suspects_stay_without_a_healthy_replica() {
     let mut case = Case::new(1, 3, &[(0, Suspect), (1, Suspect)]);
     case.damage(0);
     case.damage(1);

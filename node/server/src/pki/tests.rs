@@ -82,7 +82,7 @@ fn an_authority_certifies_no_other_and_lives_ten_years() {
 }
 
 #[test]
-fn a_peer_bears_its_name_as_a_uri_and_is_server_and_client_for_as_long_as_asked() {
+fn peer_certificate_has_expected_sans_usages_and_lifetime() {
     let folder = tempfile::tempdir().unwrap();
     let at = Folder::at(folder.path());
     at.init("blue", now()).unwrap();
@@ -292,7 +292,7 @@ fn a_folder_without_an_authority_says_how_to_make_one() {
 }
 
 #[test]
-fn a_file_that_came_meanwhile_is_kept_and_what_a_crash_left_hinders_nobody() {
+fn write_keeps_existing_file_and_ignores_stale_temp_file() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("node-1.key");
     std::fs::write(folder.path().join("node-1.key.tmp"), "half").unwrap();

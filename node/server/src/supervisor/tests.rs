@@ -210,7 +210,7 @@ const LISTEN: &str = "server: {listen_addr: '127.0.0.1:0', shutdown_delay: 1h, d
 const LISTEN_BRIEFLY: &str = "server: {listen_addr: '127.0.0.1:0'}";
 
 #[tokio::test]
-async fn a_process_told_to_stop_is_unready_at_once_serves_on_then_drains_and_ends() {
+async fn shutdown_goes_unready_keeps_serving_then_drains() {
     let node = Node::new();
     let mut test = Test::start(node.clone(), LISTEN);
     let address = test.ready().await;
@@ -401,7 +401,7 @@ async fn a_reload_hands_the_new_settings_over_while_requests_are_served() {
 }
 
 #[tokio::test]
-async fn a_broken_file_and_refused_settings_leave_all_but_the_certificates_as_they_were() {
+async fn failed_reload_changes_only_the_certificates() {
     let broken = Node::new();
     let mut test = Test::start(broken.clone(), LISTEN_BRIEFLY);
     test.ready().await;

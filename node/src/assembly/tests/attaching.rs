@@ -232,7 +232,7 @@ async fn one_place_under_two_names_is_found() {
 }
 
 #[tokio::test]
-async fn a_directory_that_fails_its_probe_is_opened_anew_unless_its_threads_hang() {
+async fn failed_probe_reopens_directory_unless_throttled() {
     let world = World::new().await;
     let disk = Disk::new("disk");
     let backends = disk.attach(&world, "fs").await.unwrap();

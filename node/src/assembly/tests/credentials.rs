@@ -77,7 +77,7 @@ async fn is_known(world: &World, access_key: &str) -> Result<bool, Error> {
 }
 
 #[tokio::test]
-async fn h11_a_revoked_key_is_refused_and_a_new_one_known_by_the_next_request() {
+async fn access_key_changes_apply_to_the_next_request() {
     let (world, counted) = world().await;
     for round in 0..ROUNDS {
         let (added, removed) = if round % 2 == 0 {

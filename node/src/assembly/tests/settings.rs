@@ -82,7 +82,7 @@ async fn start(world: &World, node: NodeId, own: &ClusterSettings) -> (bool, Str
 }
 
 #[tokio::test]
-async fn the_file_of_the_founder_enters_the_settings_and_its_secrets_are_sealed() {
+async fn founder_config_is_stored_as_encrypted_settings() {
     let world = World::new().await;
     let node = first(&world);
     assert_eq!(start(&world, node, &ann()).await, (true, "ann".to_owned()));
@@ -185,7 +185,7 @@ const USED: &str = "{name: memory-1, path: /srv/used, shared: true}";
 const OTHER: &str = "{name: other, path: /srv/other, shared: true}";
 
 #[tokio::test]
-async fn settings_that_leave_out_a_backend_which_holds_something_are_refused_and_change_nothing() {
+async fn settings_omitting_a_nonempty_backend_are_rejected() {
     let world = World::new().await;
     let one = agreement(&world, first(&world));
     // Nothing lies there yet.
@@ -205,7 +205,7 @@ async fn settings_that_leave_out_a_backend_which_holds_something_are_refused_and
 }
 
 #[tokio::test]
-async fn an_old_file_that_does_not_know_a_new_backend_keeps_no_node_from_starting() {
+async fn stale_config_missing_a_new_backend_does_not_block_start() {
     let world = World::new().await;
     let one = agreement(&world, first(&world));
     let two = agreement(&world, second(&world).await);
@@ -222,7 +222,7 @@ async fn an_old_file_that_does_not_know_a_new_backend_keeps_no_node_from_startin
 }
 
 #[tokio::test]
-async fn settings_that_hold_already_are_refused_where_they_leave_out_such_a_backend() {
+async fn unchanged_settings_must_also_list_nonempty_backends() {
     let world = World::new().await;
     let node = first(&world);
     start(&world, node, &ann()).await;
@@ -279,7 +279,7 @@ fn of_users(count: usize, letters: usize) -> Result<ClusterSettings, String> {
 }
 
 #[tokio::test]
-async fn the_longest_settings_that_the_check_lets_pass_are_taken_and_the_next_are_a_problem() {
+async fn settings_size_limit_is_exact() {
     let limit = raft_types::limits::SETTINGS_SIZE - node_crypto::SEALED_OVERHEAD;
     let length = |count| of_users(count, 1).map(|settings| settings.document().len());
     let (few, more) = (length(100).unwrap(), length(101).unwrap());
@@ -318,7 +318,7 @@ async fn settings_under_another_secret_are_not_taken_for_ours() {
 }
 
 #[tokio::test]
-async fn only_a_node_that_is_alone_seals_the_settings_anew_under_another_secret() {
+async fn only_a_single_node_reseals_settings_with_a_new_secret() {
     let world = World::new().await;
     let under = |seed| Agreement {
         secret: Arc::new(secret(seed)),

@@ -134,7 +134,7 @@ async fn opened(config: &Config) -> raft::Store {
 }
 
 #[tokio::test]
-async fn a_node_that_has_lost_its_disk_founds_no_cluster_beside_that_of_its_backends() {
+async fn wiped_node_does_not_bootstrap_over_claimed_backends() {
     for has_section in [false, true] {
         let folder = tempfile::tempdir().unwrap();
         let alone = "{name: node-1, addr: 'localhost:9101'}";
@@ -185,7 +185,7 @@ async fn a_node_that_is_its_only_peer_starts() {
 }
 
 #[tokio::test]
-async fn a_node_that_takes_over_a_backend_of_its_own_lets_nobody_join_until_it_is_gone() {
+async fn node_local_backend_blocks_joins_until_removed() {
     let folder = tempfile::tempdir().unwrap();
     let peers = "{name: node-1, addr: 'localhost:9101'}";
     let config = with(folder.path(), ANN, &cluster(folder.path(), peers));

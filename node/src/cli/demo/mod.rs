@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn the_embedded_configuration_is_whole_and_a_second_demo_finds_its_key_again() {
+    fn embedded_config_loads_and_restart_reuses_the_key() {
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path().join("with space \"and\" $quotes");
         let first = Demo::prepare(&args(&data)).unwrap();
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn given_keys_are_used_and_not_kept_and_an_overlay_goes_over_the_embedded_configuration() {
+    fn given_keys_are_not_stored_and_overlay_is_applied() {
         let folder = tempfile::tempdir().unwrap();
         let overlay = folder.path().join("overlay.yaml");
         fs::write(&overlay, "server: {shutdown_delay: 3s}").unwrap();
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn a_demo_keeps_the_number_of_nodes_that_it_began_with_and_says_what_to_do_for_three() {
+    fn demo_keeps_its_initial_node_count() {
         let folder = tempfile::tempdir().unwrap();
         // As a demo of one node left it before there were several.
         fs::create_dir(folder.path().join("node-1")).unwrap();
@@ -502,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn a_demo_has_two_copies_on_two_backends_and_keeps_as_many_as_it_was_given() {
+    fn demo_defaults_to_two_backends_and_remembers_the_count() {
         let folder = tempfile::tempdir().unwrap();
         let start = |data, backends| {
             let demo = Demo::prepare(&DemoArgs {

@@ -96,7 +96,7 @@ async fn the_keyring_lies_on_every_backend_that_takes_it() {
 }
 
 #[tokio::test]
-async fn a_backend_that_refuses_a_keyring_keeps_the_earlier_one_and_is_tried_ever_more_seldom() {
+async fn failed_keyring_write_keeps_the_old_one_and_backs_off() {
     let world = World::with(Options::two_copies()).await;
     world.put("k", &bytes(1, 100)).await.unwrap();
     let earlier = keyrings(&world, 1);
@@ -126,7 +126,7 @@ async fn a_backend_that_refuses_a_keyring_keeps_the_earlier_one_and_is_tried_eve
 }
 
 #[tokio::test]
-async fn a_backend_that_hangs_holds_up_no_first_write_and_gets_the_keyring_later() {
+async fn hung_keyring_write_does_not_block_the_first_put() {
     let world = World::with(Options::two_copies()).await;
     on_keyrings(&world, 1, Operation::Put, When::First(1), Fault::Stall);
     // Less than a backend may go without progress.
@@ -185,7 +185,7 @@ async fn what_a_node_that_died_has_left_of_an_earlier_keyring_goes_with_it() {
 }
 
 #[tokio::test]
-async fn the_key_of_a_deleted_bucket_leaves_a_backend_that_takes_no_keyring_any_more() {
+async fn deleted_bucket_key_is_purged_from_retired_backend() {
     let world = World::with(Options {
         backends: 3,
         ..Options::default()
@@ -292,7 +292,7 @@ async fn many_first_writes_make_one_key() {
 }
 
 #[tokio::test]
-async fn commands_of_a_key_that_do_not_get_through_are_sent_again_by_the_next_write() {
+async fn failed_key_commands_are_retried_by_the_next_write() {
     for command in ["PutBucketKey", "ProveKey", "RecordKeyring", "ActivateKey"] {
         for fate in [Fate::NotTaken, Fate::Lost, Fate::AnswerLost] {
             let world = World::new().await;
@@ -347,7 +347,7 @@ async fn without_a_master_key_an_encrypted_bucket_takes_no_plaintext() {
 }
 
 #[tokio::test]
-async fn a_bucket_that_has_a_key_is_sealed_under_it_also_where_encryption_is_off() {
+async fn bucket_with_a_key_encrypts_even_when_disabled() {
     let world = World::new().await;
     let (id, without) = world.rows().buckets.into_iter().next().unwrap();
     world.put("k", &bytes(1, 100)).await.unwrap();

@@ -115,7 +115,7 @@ fn applied(index: u64, outcomes: Vec<Outcome>) -> WriteResult {
 }
 
 #[tokio::test]
-async fn an_entry_carries_the_stamp_and_answers_each_command_with_its_own_outcome() {
+async fn entry_is_timestamped_and_each_command_gets_its_outcome() {
     let (proposer, log) = proposer();
     let (first, second) = (propose(&proposer, b"first"), propose(&proposer, b"second"));
     let mut outcomes = Vec::new();

@@ -92,7 +92,7 @@ async fn a_receiver_that_was_started_again_gets_only_what_it_lacks() {
 }
 
 #[tokio::test]
-async fn another_snapshot_takes_over_the_files_that_it_shares_with_the_one_before() {
+async fn newer_snapshot_reuses_files_already_received() {
     let (source, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let from = filled(source.path(), 2..100).await;
     // A table, which stays as it is.

@@ -94,7 +94,7 @@ async fn slow_a_leader_that_is_cut_off_answers_nobody_and_the_others_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_every_command_under_way_on_a_leader_that_is_cut_off_is_answered_in_time() {
+async fn slow_isolated_leader_fails_pending_commands_in_time() {
     let cluster = Cluster::found().await;
     let leader = cluster.leader(0).await;
     let session = cluster.session(leader).await;
@@ -182,7 +182,7 @@ async fn slow_whoever_comes_on_top_of_what_is_in_flight_is_told_to_come_again() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_commands_through_breaking_links_apply_once_and_none_that_was_acknowledged_is_lost() {
+async fn slow_commands_apply_exactly_once_over_flaky_links() {
     let cluster = Arc::new(Cluster::found().await);
     let done = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = (0..6)
@@ -299,7 +299,7 @@ async fn the_leader_takes_the_reports_of_all_and_nobody_speaks_for_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_whoever_asks_a_node_that_hears_nothing_of_the_leader_is_answered_in_time() {
+async fn slow_follower_cut_off_from_the_log_responds_in_time() {
     let cluster = Cluster::found().await;
     let leader = cluster.leader(0).await;
     let follower = (leader + 1) % 3;

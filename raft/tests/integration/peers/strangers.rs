@@ -61,7 +61,7 @@ fn link(cluster: &Cluster, own: &NodeName, to: usize) -> wire::peer_client::Peer
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_alone_is_enough_to_be_greeted_and_for_nothing_that_members_ask() {
+async fn non_member_certificate_allows_only_hello() {
     let cluster = Cluster::found().await;
     let leader = cluster.leader(0).await;
     let session = cluster.session(leader).await;

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_level_above_the_first_switches_something_on_and_the_newest_is_the_last_that_does() {
+    fn every_level_above_the_first_enables_a_feature() {
         let levels: Vec<_> = feature::Feature::ALL
             .iter()
             .map(|feature| feature.since())

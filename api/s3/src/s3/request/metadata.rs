@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn sec_31_an_override_cannot_begin_another_header() {
+    fn response_override_rejects_header_injection() {
         let parse = |query: &str| Overrides::parse(&Query::parse(Some(query)).unwrap());
         for evil in ["%0d%0aSet-Cookie:x", "a%0ab", "%00", "%7f"] {
             let error = parse(&format!("response-content-disposition={evil}")).unwrap_err();

@@ -44,7 +44,7 @@ fn targets() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn sec_24_no_request_panics_and_none_is_verified_by_chance(
+    fn arbitrary_request_never_panics_or_authenticates(
         target in targets(),
         headers in prop::collection::vec((names(), values()), 0..8),
     ) {

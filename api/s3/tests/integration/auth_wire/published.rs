@@ -58,7 +58,7 @@ fn get_object_example() {
 }
 
 #[test]
-fn put_object_example_with_a_character_that_is_signed_encoded_and_sent_plain() {
+fn put_object_example_verifies_with_any_path_encoding() {
     let signature = "98ad721746da40c64f1a55b78f14c238d841ea1380cd77a1b5971af0ece108bd";
     let hash = "44ce7dd67c959e0d3524ffac1771dfbba87d2b6b4b4e99e42034a8b803f8b072";
     for target in ["/test$file.text", "/test%24file.text", "/test%24file%2etext"] {

@@ -268,7 +268,7 @@ fn headers_that_decide_something_are_given_once() {
 }
 
 #[test]
-fn sec_8_every_amazon_header_and_the_host_are_signed() {
+fn host_and_amz_headers_must_be_signed() {
     for (sent, host) in [
         (header(), "SignedHeaders=host;"),
         (presigned(), "X-Amz-SignedHeaders=host"),
@@ -305,7 +305,7 @@ fn sec_8_every_amazon_header_and_the_host_are_signed() {
 }
 
 #[test]
-fn sec_8_a_header_declared_as_signed_and_absent_is_refused() {
+fn missing_signed_header_is_rejected() {
     let declared = header().replace(";x-amz-meta-a", ";x-amz-meta-a;x-amz-meta-b");
     assert_eq!(
         verify(&declared),
@@ -382,7 +382,7 @@ fn a_payload_is_declared_in_one_of_the_known_ways() {
 }
 
 #[test]
-fn sec_2_chunks_never_pass_as_signed_without_a_signature_in_the_header() {
+fn signed_chunks_require_header_authentication() {
     for value in [
         "STREAMING-AWS4-HMAC-SHA256-PAYLOAD",
         "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER",
@@ -422,7 +422,7 @@ fn a_presigned_payload_is_what_header_or_query_say_and_both_agree() {
 }
 
 #[test]
-fn sec_1_a_bad_signature_is_refused_for_every_kind_of_payload() {
+fn bad_signature_is_rejected_for_every_payload_mode() {
     for payload in [
         EMPTY_SHA256,
         "UNSIGNED-PAYLOAD",
@@ -444,7 +444,7 @@ fn sec_1_a_bad_signature_is_refused_for_every_kind_of_payload() {
 }
 
 #[test]
-fn sec_9_a_presigned_request_is_good_for_one_method_path_and_query_only() {
+fn presigned_url_is_bound_to_method_path_and_query() {
     let good = Draft::new("GET", "/bucket/key")
         .query("response-content-type", "text/plain")
         .presign("60");

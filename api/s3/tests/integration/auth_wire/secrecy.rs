@@ -74,7 +74,7 @@ fn the_string_to_sign_holds_the_hash_of_the_canonical_request() {
 }
 
 #[test]
-fn sec_28_no_key_is_shown() {
+fn errors_and_debug_output_hide_secrets() {
     let (error, _) = mismatch();
     let (sent, _) = Draft::new("GET", "/bucket/key").sign_header();
     let parts = sent.parts();

@@ -51,7 +51,7 @@ fn divide(bytes: &[u8], cuts: &[prop::sample::Index]) -> Vec<Vec<u8>> {
 
 proptest! {
     #[test]
-    fn sec_24_no_body_panics_and_yields_more_than_announced(
+    fn arbitrary_body_never_panics_or_exceeds_its_length(
         payload in prop::sample::select(vec![SIGNED, SIGNED_TRAILER, UNSIGNED_TRAILER]),
         length in 0usize..20,
         announce in any::<bool>(),
@@ -93,7 +93,7 @@ proptest! {
     }
 
     #[test]
-    fn sec_24_no_head_panics(
+    fn arbitrary_body_headers_never_panic(
         headers in prop::collection::vec((
             prop::sample::select(vec![
                 "content-length", "x-amz-decoded-content-length", "content-encoding", "content-md5", "x-amz-trailer",

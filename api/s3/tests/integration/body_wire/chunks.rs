@@ -213,7 +213,7 @@ async fn the_length_on_the_wire_is_the_announced_one() {
 }
 
 #[tokio::test]
-async fn sec_4_a_malformed_size_is_refused_and_nothing_of_its_chunk_yielded() {
+async fn malformed_chunk_size_is_rejected_before_any_data() {
     let upload = Upload::chunked(UNSIGNED_TRAILER, 5);
     let lines: [&[u8]; 20] = [
         b"\r\n",
@@ -296,7 +296,7 @@ async fn every_chunk_ends_in_carriage_return_and_line_feed() {
 }
 
 #[tokio::test]
-async fn sec_4_the_decoded_length_is_the_announced_one() {
+async fn decoded_length_must_match_declared_length() {
     let chunks: [&[u8]; 2] = [b"hello", b"world"];
     for (announced, expected) in [
         (9, BodyError::TooLong),

@@ -38,7 +38,7 @@ fn an_object_has_a_length_before_its_first_byte() {
 }
 
 #[test]
-fn sec_38_a_length_is_written_in_digits_once() {
+fn length_header_must_be_a_single_decimal_number() {
     for wrong in [
         "",
         "+5",
@@ -81,7 +81,7 @@ fn a_framed_body_has_a_decoded_length() {
 }
 
 #[test]
-fn sec_4_framing_that_nothing_announces_is_refused() {
+fn undeclared_chunked_encoding_is_rejected() {
     for encoding in [
         "aws-chunked",
         "AWS-Chunked",
@@ -113,7 +113,7 @@ fn sec_4_framing_that_nothing_announces_is_refused() {
 }
 
 #[test]
-fn sec_43_more_than_allowed_is_refused_before_it_is_read() {
+fn oversized_body_is_rejected_before_reading() {
     assert_eq!(object(&[("content-length", &MAXIMUM.to_string())]), Ok(MAXIMUM));
     let length = MAXIMUM + 1;
     let too_large = SpecError::TooLarge {
@@ -259,7 +259,7 @@ fn a_hint_without_a_checksum_is_only_a_hint() {
 }
 
 #[test]
-fn sec_6_a_trailer_is_announced_where_one_can_be() {
+fn trailer_needs_trailer_mode_and_one_known_checksum() {
     let trailer = |payload: &str, value: &str| {
         Upload::new(payload)
             .header("content-length", "100")

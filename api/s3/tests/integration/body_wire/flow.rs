@@ -19,7 +19,7 @@ fn with(config: BodyConfig) -> BodyResources {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sec_42_silence_ends_a_body_after_the_idle_time() {
+async fn idle_body_times_out() {
     let resources = with(BodyConfig {
         idle_timeout: Duration::from_secs(7),
         ..BodyConfig::default()
@@ -67,7 +67,7 @@ fn enough_for(seconds: u64) -> Bytes {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sec_42_a_body_that_drips_is_given_up_although_it_is_never_silent() {
+async fn body_below_minimum_rate_times_out() {
     let resources = with(BodyConfig {
         idle_timeout: Duration::from_secs(60),
         ..BodyConfig::default()
@@ -86,7 +86,7 @@ async fn sec_42_a_body_that_drips_is_given_up_although_it_is_never_silent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sec_42_a_drip_after_a_quick_start_is_given_up_too() {
+async fn body_that_slows_after_a_fast_start_times_out() {
     let resources = with(BodyConfig {
         idle_timeout: Duration::from_secs(60),
         ..BodyConfig::default()
@@ -293,7 +293,7 @@ async fn signed_chunks_of_all_bodies_share_one_memory() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sec_42_a_signed_chunk_that_takes_too_long_gives_its_room_back() {
+async fn signed_chunk_times_out_if_too_slow() {
     let resources = with(BodyConfig::default());
     // Enough to hold memory, and little enough to be hashed on the spot: a thread would not know that
     // time stands still.

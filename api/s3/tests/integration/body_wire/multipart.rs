@@ -35,7 +35,7 @@ fn the_etag_is_the_md5_of_the_md5s_and_their_number() {
 }
 
 #[test]
-fn s3_knows_no_hash_of_a_whole_from_its_parts_and_no_composite_crc64() {
+fn multipart_checksum_types_depend_on_the_algorithm() {
     let known = |algorithm, kind| MultipartChecksum::new(algorithm, kind).is_some();
     for algorithm in ChecksumAlgorithm::ALL {
         let crc = algorithm.name().starts_with("CRC");

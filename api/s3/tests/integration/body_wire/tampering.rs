@@ -40,7 +40,7 @@ fn signed(payload: &str) -> Signed {
 }
 
 #[tokio::test]
-async fn slow_sec_5_any_changed_bit_is_refused_before_its_chunk_gets_through() {
+async fn slow_bit_flip_never_yields_corrupt_data() {
     for payload in [SIGNED, SIGNED_TRAILER] {
         let Signed {
             upload, body, starts, ..
@@ -80,7 +80,7 @@ async fn slow_sec_5_any_changed_bit_is_refused_before_its_chunk_gets_through() {
 }
 
 #[tokio::test]
-async fn sec_4_chunks_cannot_be_exchanged_dropped_or_repeated() {
+async fn reordered_dropped_or_repeated_chunks_are_rejected() {
     let Signed {
         upload, body, starts, ..
     } = signed(SIGNED);
@@ -105,7 +105,7 @@ async fn sec_4_chunks_cannot_be_exchanged_dropped_or_repeated() {
 }
 
 #[tokio::test]
-async fn sec_4_chunks_of_another_request_are_refused() {
+async fn chunks_signed_for_another_request_are_rejected() {
     let Signed { upload, .. } = signed(SIGNED);
     let other = Upload::chunked(SIGNED, CHUNKS.concat().len()).header("x-amz-meta-a", "1");
     let body = sign_chunks(&other.object().1, &CHUNKS, None);
@@ -144,7 +144,7 @@ async fn a_chunk_without_a_signature_is_refused_where_chunks_are_signed() {
 }
 
 #[tokio::test]
-async fn sec_6_a_trailer_needs_its_signature() {
+async fn signed_trailer_requires_a_valid_signature() {
     let Signed {
         upload, body, seed, ..
     } = signed(SIGNED_TRAILER);

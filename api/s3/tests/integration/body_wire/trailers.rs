@@ -37,7 +37,7 @@ async fn the_announced_checksum_is_verified() {
 }
 
 #[tokio::test]
-async fn sec_6_a_trailer_is_the_one_announced_and_there_once() {
+async fn trailer_must_match_its_declaration_and_appear_once() {
     let line = crc32c_line(DATA);
     let malformed = Err(BodyError::MalformedTrailer);
     let wrong = [

@@ -60,7 +60,7 @@ fn a_rename_without_a_synced_directory_reverts_with_all_it_replaced() {
 }
 
 #[test]
-fn each_half_of_a_files_rename_between_directories_is_durable_with_its_directory() {
+fn cross_directory_rename_is_durable_per_directory() {
     let (mut state, a, b, _) = two_folders();
     state.test_rename((a, "f"), (b, "g"));
     assert_survivors(&state, &["/a", "/a/f", "/b"]);
@@ -159,7 +159,7 @@ fn directories_that_swap_places_never_form_a_ring() {
 }
 
 #[test]
-fn a_durable_removal_of_a_directory_makes_durable_what_was_moved_out_of_it() {
+fn durable_rmdir_persists_earlier_moves_out() {
     let (mut state, a, b, _) = two_folders();
     let inner = state.test_dir(a, "inner");
     state.test_file(inner, "g");
@@ -172,7 +172,7 @@ fn a_durable_removal_of_a_directory_makes_durable_what_was_moved_out_of_it() {
 }
 
 #[test]
-fn a_removal_that_survives_by_chance_takes_nothing_with_it_that_was_moved_out() {
+fn unsynced_rmdir_never_loses_moved_entries() {
     let mut state = State::empty();
     let (a, b) = (state.test_dir(ROOT, "a"), state.test_dir(ROOT, "b"));
     state.test_dir(a, "inner");

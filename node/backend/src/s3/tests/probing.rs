@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use super::*;
 
 #[tokio::test]
-async fn a_probe_finds_what_the_server_can_do_and_removes_only_what_is_done_with() {
+async fn probe_detects_capabilities_and_removes_stale_probes() {
     let rig = Rig::new().await;
     let folder = rig.provider.folder().join(".holdfast/probe");
     std::fs::create_dir_all(&folder).unwrap();

@@ -139,7 +139,7 @@ async fn assert_addressed(options: S3Options, bucket: &str) {
 }
 
 #[tokio::test]
-async fn the_bucket_is_named_in_the_host_or_in_the_path_with_and_without_the_sdk() {
+async fn path_and_virtual_host_addressing_build_bucket_urls() {
     for (endpoint, addressing, bucket) in [
         (
             "http://s3.example.com",

@@ -103,7 +103,7 @@ async fn a_delete_that_is_answered_with_an_unexpected_marker_has_failed() {
 }
 
 #[tokio::test]
-async fn what_is_older_than_versioning_is_freed_although_versions_cannot_be_listed() {
+async fn null_version_is_deleted_when_version_listing_is_denied() {
     let rig = Rig::new().await;
     rig.on("ListObjectVersions", Treatment::error(403, "AccessDenied"));
     for name in ["hidden", "shown"] {

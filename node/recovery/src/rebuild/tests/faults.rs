@@ -71,7 +71,7 @@ async fn a_backend_that_falters_costs_no_object() {
 }
 
 #[tokio::test]
-async fn slow_a_run_that_fails_or_is_cut_off_leaves_no_cluster_and_the_next_reads_only_the_rest() {
+async fn slow_interrupted_rebuild_leaves_no_cluster_and_resumes() {
     let site = Site::new(Options::two_copies()).await;
     // More than a page of a listing.
     let keys = 0..u64::from(node_backend::listing::MAX_PAGE) + 10;
@@ -145,7 +145,7 @@ async fn without_its_keys_or_identities_no_empty_cluster_is_made() {
 }
 
 #[tokio::test]
-async fn a_blob_in_clear_enters_an_encrypting_cluster_only_on_the_word_of_the_operator() {
+async fn unencrypted_blob_needs_an_explicit_adopt_or_skip() {
     for (choice, kind) in [
         (Unencrypted::Adopt, FindingKind::Object),
         (Unencrypted::Skip, FindingKind::Skipped),

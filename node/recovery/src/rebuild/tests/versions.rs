@@ -87,7 +87,7 @@ async fn later_versions_are_added_to_those_of_the_backup() {
 }
 
 #[tokio::test]
-async fn a_copy_returns_from_the_backup_and_otherwise_under_the_name_of_its_source() {
+async fn copied_object_returns_from_backup_or_under_source_key() {
     let mut site = Site::new(Options::default()).await;
     site.put("replaced", 1).await;
     site.old.copy_object("replaced", "backed-up").await;

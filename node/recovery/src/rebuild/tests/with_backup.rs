@@ -10,7 +10,7 @@ use raft_types::records::FindingRecord;
 use super::*;
 
 #[tokio::test]
-async fn where_nothing_happened_since_the_state_is_that_of_the_backup_and_no_blob_is_read() {
+async fn current_backup_is_restored_without_reading_blobs() {
     let mut site = Site::new(Options::two_copies()).await;
     site.put("key", 1).await;
     site.put("key", 2).await;
@@ -55,7 +55,7 @@ async fn where_nothing_happened_since_the_state_is_that_of_the_backup_and_no_blo
 }
 
 #[tokio::test]
-async fn later_writes_come_on_top_and_nothing_is_written_or_deleted_until_that_is_accepted() {
+async fn later_writes_are_merged_and_read_only_until_accepted() {
     let mut site = Site::new(Options::default()).await;
     site.put("kept", 1).await;
     site.put("overwritten", 1).await;
@@ -97,7 +97,7 @@ async fn later_writes_come_on_top_and_nothing_is_written_or_deleted_until_that_i
 }
 
 #[tokio::test]
-async fn what_was_deleted_after_the_backup_and_not_collected_is_back_and_listed() {
+async fn uncollected_object_deleted_after_backup_reappears() {
     let mut site = Site::new(Options::default()).await;
     for key in ["deleted", "kept", "overwritten"] {
         site.put(key, 1).await;
@@ -113,7 +113,7 @@ async fn what_was_deleted_after_the_backup_and_not_collected_is_back_and_listed(
 }
 
 #[tokio::test]
-async fn bytes_that_outlived_their_deletion_do_not_go_before_what_the_backup_holds() {
+async fn leftover_deleted_blobs_do_not_override_the_backup() {
     let mut site = Site::new(Options::default()).await;
     let memory = site.old.backends[0].memory.clone();
     let mut undead = Vec::new();
@@ -163,7 +163,7 @@ async fn what_was_moved_since_is_followed_and_what_is_gone_is_listed() {
 }
 
 #[tokio::test]
-async fn a_bucket_that_was_created_anew_takes_the_name_and_the_earlier_one_is_kept() {
+async fn recreated_bucket_takes_the_name_and_old_one_is_kept() {
     let mut site = Site::new(Options::default()).await;
     site.put("earlier", 1).await;
     site.back_up().await;
@@ -285,7 +285,7 @@ async fn the_parts_of_uploads_that_were_open_in_the_backup_are_listed() {
 }
 
 #[tokio::test]
-async fn a_slow_put_that_the_backup_overrules_comes_back_where_the_operator_says_so() {
+async fn skipping_the_backup_blob_restores_an_overlapping_put() {
     for (is_skipped, winner) in [(false, 1), (true, 2)] {
         let mut site = Site::new(Options::default()).await;
         let slow = site.slow_put("key", 2, WriteConditions::default()).await;

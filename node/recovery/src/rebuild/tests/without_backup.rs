@@ -208,7 +208,7 @@ async fn the_offsite_copy_is_no_surplus() {
 }
 
 #[tokio::test]
-async fn copies_that_the_factor_of_the_file_would_delete_need_the_word_of_the_operator() {
+async fn dropping_surplus_replicas_needs_confirmation() {
     let mut site = Site::new(Options::two_copies()).await;
     site.put("key", 1).await;
     site.options.copies = 1;

@@ -94,7 +94,7 @@ pub(super) fn start_tls(certificate: &Certificate, options: ServerOptions) -> (R
 }
 
 #[tokio::test]
-async fn a_reload_changes_the_certificate_of_new_connections_and_keeps_the_old_ones() {
+async fn reload_changes_certificate_only_for_new_connections() {
     let (certificate, first) = Certificate::new(HttpProtocols::Http1, TlsVersion::V1_2);
     let (running, tls) = start_tls(&certificate, LONG_TIMEOUTS);
     let mut old = handshake(running.address, &first, &[], rustls::ALL_VERSIONS)

@@ -12,7 +12,7 @@ fn wrong(issued: &Issued, trusted: &[&Ca]) -> (TlsFile, String) {
 }
 
 #[test]
-fn each_certificate_that_peers_would_refuse_is_refused_before_it_is_shown() {
+fn invalid_own_certificate_is_rejected_on_load() {
     let (ca, other) = (Ca::new(), Ca::new());
     let admin = Subject::Admin("ann".parse().unwrap());
     let cases: [(Issued, &str); 10] = [

@@ -74,7 +74,7 @@ async fn whoever_answers_without_a_certificate_of_a_peer_is_not_believed() {
 }
 
 #[tokio::test]
-async fn an_address_where_nobody_listens_or_nobody_answers_is_named_with_the_cause() {
+async fn dial_error_names_the_address_and_cause() {
     let ca = Ca::new();
     let two = Node::new("node-2", &ca.peer("node-2"), &[&ca]);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();

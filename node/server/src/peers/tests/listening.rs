@@ -64,7 +64,7 @@ fn a_peer_is_heard_while_the_runtime_that_accepted_it_has_no_time() {
 }
 
 #[tokio::test]
-async fn whoever_has_no_certificate_of_a_peer_of_this_ca_is_refused_and_told_why() {
+async fn invalid_peer_certificate_gets_a_specific_tls_alert() {
     let (ca, other) = (Ca::new(), Ca::new());
     let one = Node::new("node-1", &ca.peer("node-1"), &[&ca]);
     let two = Node::new("node-2", &ca.peer("node-2"), &[&ca]);
@@ -112,7 +112,7 @@ async fn the_ca_itself_is_no_peer() {
 }
 
 #[tokio::test]
-async fn tls_1_2_is_not_spoken() {
+async fn listener_rejects_tls_1_2() {
     let ca = Ca::new();
     let one = Node::new("node-1", &ca.peer("node-1"), &[&ca]);
     let listening = Listening::start(&one, PATIENT);

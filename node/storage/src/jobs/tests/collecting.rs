@@ -175,7 +175,7 @@ async fn the_dead_are_kept_for_a_while() {
 }
 
 #[tokio::test]
-async fn c6_a_clock_that_jumped_forward_once_holds_up_no_deletion() {
+async fn forward_clock_jump_does_not_block_collection() {
     let mut world = World::with(Options {
         times: JobTimes {
             min_age: Duration::from_secs(60 * 60),
@@ -242,7 +242,7 @@ async fn a_listing_that_lies_deletes_nothing_that_is_referred_to() {
 }
 
 #[tokio::test]
-async fn h2_a_version_whose_id_was_never_learnt_is_freed_before_its_row_goes() {
+async fn version_with_unknown_id_is_deleted_before_its_row() {
     let mut world = World::with(Options {
         versioned: true,
         ..Options::default()

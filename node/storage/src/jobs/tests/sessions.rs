@@ -12,7 +12,7 @@ use crate::jobs::sessions::keep_session::KeepSession;
 use crate::testing::{Fate, TestBody, World, bytes, collect, until};
 
 #[tokio::test]
-async fn uploads_under_way_fail_when_the_session_is_sealed_and_another_one_takes_the_next() {
+async fn fenced_session_fails_uploads_until_renewed() {
     for size in [1_000, 600_000] {
         let mut world = World::new().await;
         world.put("before", &bytes(1, 10)).await.unwrap();
@@ -89,7 +89,7 @@ async fn a_commit_of_a_sealed_session_is_refused_and_never_happens_later() {
 }
 
 #[tokio::test]
-async fn a_commit_under_the_next_session_cannot_name_attempts_of_the_one_before() {
+async fn new_session_cannot_name_attempts_of_the_previous_one() {
     let mut world = World::new().await;
     world.put("k", &bytes(1, 10)).await.unwrap();
     let (feeder, fed) = TestBody::fed(500);

@@ -230,7 +230,7 @@ async fn a_sweep_that_fails_is_not_recorded_and_goes_as_far_as_it_can() {
 }
 
 #[tokio::test]
-async fn a_key_that_cannot_be_deleted_holds_up_no_other_page_and_no_other_epoch() {
+async fn undeletable_key_blocks_no_other_page_or_epoch() {
     let (world, stuck_epoch) = sealed().await;
     // Several pages of them.
     for blob in 0..2_100_u32 {
@@ -301,7 +301,7 @@ async fn a_sweep_that_the_end_of_the_node_cuts_off_is_not_recorded() {
 }
 
 #[tokio::test]
-async fn c6_a_clock_that_jumped_forward_once_holds_up_no_second_sweep() {
+async fn forward_clock_jump_does_not_block_second_sweep() {
     let mut world = World::with(Options {
         times: JobTimes {
             second_sweep_after: std::time::Duration::from_secs(60 * 60),
@@ -341,7 +341,7 @@ async fn c6_a_clock_that_jumped_forward_once_holds_up_no_second_sweep() {
 }
 
 #[tokio::test]
-async fn a_sweep_that_is_asked_for_covers_forgotten_epochs_and_spares_open_ones() {
+async fn manual_sweep_covers_forgotten_epochs_not_open_ones() {
     let (mut world, epoch) = sealed().await;
     for _ in 0..2 {
         world.jobs.sweep().await;

@@ -13,7 +13,7 @@ fn delete(key: &str) -> DeleteObject {
 }
 
 #[tokio::test]
-async fn a_deleted_object_is_gone_at_once_and_its_bytes_with_the_next_collection() {
+async fn delete_hides_object_and_collection_frees_its_bytes() {
     let world = World::new().await;
     world.put("k", &bytes(1, 70_000)).await.unwrap();
     world.delete("k").await.unwrap();
@@ -26,7 +26,7 @@ async fn a_deleted_object_is_gone_at_once_and_its_bytes_with_the_next_collection
 }
 
 #[tokio::test]
-async fn of_many_deletes_those_before_a_lost_command_stand_and_the_rest_is_unknown() {
+async fn batch_delete_reports_partial_success_on_lost_command() {
     let world = World::new().await;
     let body = bytes(1, 10);
     for n in 0..230 {

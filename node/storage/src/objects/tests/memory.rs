@@ -60,7 +60,7 @@ async fn world_with_stalled_uploads() -> (World, BodyBudget, Vec<(Feeder, Put)>)
 }
 
 #[tokio::test]
-async fn sec_42_a_user_whose_uploads_stall_leaves_room_for_the_others() {
+async fn stalled_uploads_of_one_user_do_not_starve_others() {
     let (world, _room, stalled) = world_with_stalled_uploads().await;
     let refused = world.put("own", &bytes(7, 4_096)).await;
     assert!(matches!(refused, Err(Error::SlowDown { .. })), "{refused:?}");
@@ -78,7 +78,7 @@ async fn sec_42_a_user_whose_uploads_stall_leaves_room_for_the_others() {
 }
 
 #[tokio::test]
-async fn sec_42_uploads_that_stall_hold_what_is_counted_and_the_next_is_told_to_slow_down() {
+async fn stalled_uploads_hold_memory_and_cause_slow_down() {
     let (world, budget, mut stalled) = world_with_stalled_uploads().await;
 
     let (feeder, body) = TestBody::fed(LONG);
@@ -117,7 +117,7 @@ async fn sec_42_uploads_that_stall_hold_what_is_counted_and_the_next_is_told_to_
 }
 
 #[tokio::test]
-async fn sec_42_who_waits_for_memory_gets_it_as_soon_as_others_have_done() {
+async fn waiting_upload_proceeds_when_memory_is_freed() {
     let (world, _room) = world_with(UPLOAD_FLOOR, PATIENT).await;
     let (feeder, body) = TestBody::fed(LONG);
     let first = world.begin_put("first", body, conditions()).await;
@@ -133,7 +133,7 @@ async fn sec_42_who_waits_for_memory_gets_it_as_soon_as_others_have_done() {
 }
 
 #[tokio::test]
-async fn sec_42_what_a_put_goes_on_with_after_its_client_has_gone_stays_counted() {
+async fn put_stays_counted_after_client_disconnects() {
     let (world, budget) = world_with(64 << 20, IMPATIENT).await;
     let script = &world.backends[0].script;
     // The first write into a bucket stores its key, which is none of this.
@@ -161,7 +161,7 @@ async fn sec_42_what_a_put_goes_on_with_after_its_client_has_gone_stays_counted(
 }
 
 #[tokio::test]
-async fn sec_42_an_answer_counts_until_its_last_byte_is_handed_over() {
+async fn response_stays_counted_until_its_last_byte() {
     let (world, budget) = world_with(64 << 20, IMPATIENT).await;
     for length in [4_096, 100_000, 3 << 20] {
         let body = bytes(length as u64, length);
@@ -185,7 +185,7 @@ async fn sec_42_an_answer_counts_until_its_last_byte_is_handed_over() {
 }
 
 #[tokio::test]
-async fn sec_42_answers_that_nobody_takes_use_up_the_memory_and_no_more() {
+async fn unread_responses_cannot_exceed_the_memory_budget() {
     let (world, budget) = world_with(16 << 20, IMPATIENT).await;
     world.put("k", &bytes(1, 4 << 20)).await.unwrap();
     let mut held = Vec::new();

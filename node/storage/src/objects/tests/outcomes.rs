@@ -31,7 +31,7 @@ async fn a_commit_that_was_not_taken_hands_its_attempts_over() {
 }
 
 #[tokio::test]
-async fn of_a_commit_that_was_lost_nobody_touches_the_bytes_before_it_is_cancelled() {
+async fn lost_commit_keeps_its_bytes_until_cancelled() {
     let mut world = World::new().await;
     world.put("k", &bytes(1, 10)).await.unwrap();
     world.wire.next("CommitObject", Fate::Lost);
@@ -78,7 +78,7 @@ async fn a_commit_whose_answer_was_lost_has_happened_and_its_bytes_stay() {
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_while_its_commit_is_under_way_changes_nothing_about_it() {
+async fn client_disconnect_does_not_cancel_a_running_commit() {
     for fate in [Fate::Held, Fate::AnswerHeld] {
         let mut world = World::new().await;
         world.put("k", &bytes(1, 10)).await.unwrap();
@@ -126,7 +126,7 @@ async fn the_bytes_of_a_commit_whose_outcome_stays_unknown_are_the_sweeps() {
 }
 
 #[tokio::test]
-async fn an_epoch_that_cannot_be_opened_fails_the_write_before_its_body_is_stored() {
+async fn failure_to_open_epoch_fails_put_before_storing() {
     for fate in [Fate::NotTaken, Fate::Lost, Fate::AnswerLost] {
         let mut world = World::new().await;
         world.wire.next("OpenEpoch", fate.clone());
@@ -151,7 +151,7 @@ async fn an_epoch_that_cannot_be_opened_fails_the_write_before_its_body_is_store
 }
 
 #[tokio::test]
-async fn a_late_put_that_arrives_after_its_deletion_is_found_by_the_second_sweep() {
+async fn second_sweep_deletes_a_late_backend_put() {
     for size in [3_000, 700_000] {
         let mut world = World::new().await;
         world.put("before", &bytes(1, 10)).await.unwrap();

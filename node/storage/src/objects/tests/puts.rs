@@ -137,7 +137,7 @@ async fn nothing_is_visible_before_the_last_byte_was_verified() {
 }
 
 #[tokio::test]
-async fn of_racing_creations_one_wins_and_the_others_bytes_die_in_the_same_apply() {
+async fn one_racing_create_wins_and_losers_become_garbage() {
     for size in [1_000, 600_000] {
         let mut world = World::new().await;
         let mut puts = Vec::new();
@@ -264,7 +264,7 @@ async fn a_failed_put_on_the_only_backend_is_told_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn slow_a_failed_put_on_one_of_two_backends_is_given_up_with_the_commit_and_its_copy_is_missed() {
+async fn slow_put_failing_on_one_backend_commits_and_queues_repair() {
     for size in [3_000, 900_000] {
         for (what, fault) in PUT_FAULTS {
             for bad in [0, 1] {

@@ -68,7 +68,7 @@ async fn an_aborted_upload_leaves_nothing_however_many_parts_it_had() {
 }
 
 #[tokio::test]
-async fn a_part_that_is_committed_after_its_upload_ended_dies_in_the_same_apply() {
+async fn part_committed_after_upload_ends_becomes_garbage() {
     for end in [true, false] {
         let mut world = World::new().await;
         let upload = world.create_upload("k", None).await;

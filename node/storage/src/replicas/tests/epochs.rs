@@ -311,7 +311,7 @@ async fn every_backend_with_an_attempt_is_told_even_where_it_stored_nothing() {
 }
 
 #[tokio::test]
-async fn a_backend_that_is_drained_during_an_upload_takes_it_and_a_removed_one_does_not() {
+async fn draining_backend_accepts_only_running_uploads() {
     let mut world = World::new().await;
     world.put("before", &bytes(1, 10)).await.unwrap();
     let backend = world.backends[0].id;

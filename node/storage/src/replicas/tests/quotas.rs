@@ -133,7 +133,7 @@ async fn a_small_put_is_one_commit_and_a_refused_one_is_none() {
 }
 
 #[tokio::test]
-async fn h1_the_last_byte_is_had_although_another_holds_a_portion() {
+async fn idle_reservation_is_recalled_to_fill_the_quota() {
     let world = limited(Options::default(), &[QUOTA]).await;
     let (other, ticket) = other_holder(&world).await;
     // The state knows nothing of this one.
@@ -152,7 +152,7 @@ async fn h1_the_last_byte_is_had_although_another_holds_a_portion() {
 }
 
 #[tokio::test]
-async fn slow_h1_a_holder_that_does_not_answer_keeps_its_portion() {
+async fn slow_unresponsive_holder_keeps_its_reservation() {
     let world = limited(Options::default(), &[QUOTA]).await;
     let (other, ticket) = other_holder(&world).await;
     let (_, held) = used_and_reserved(&world);
@@ -166,7 +166,7 @@ async fn slow_h1_a_holder_that_does_not_answer_keeps_its_portion() {
 }
 
 #[tokio::test]
-async fn h1_what_a_sealed_session_held_returns_with_the_second_sweep() {
+async fn fenced_session_reservation_returns_after_second_sweep() {
     let world = limited(Options::default(), &[QUOTA]).await;
     world.put("key", &bytes(1, 100)).await.unwrap();
     let (used, held) = used_and_reserved(&world);
@@ -183,7 +183,7 @@ async fn h1_what_a_sealed_session_held_returns_with_the_second_sweep() {
 }
 
 #[tokio::test]
-async fn h1_a_quota_that_is_set_lowered_or_lifted_holds_from_the_next_write_on() {
+async fn quota_change_applies_from_the_next_write() {
     let world = World::new().await;
     world.put("without", &bytes(1, 1_000)).await.unwrap();
     assert!(world.rows().reservations.is_empty());
@@ -269,7 +269,7 @@ async fn a_body_of_several_blobs_has_room_for_all_before_its_first_byte() {
 }
 
 #[tokio::test]
-async fn room_is_kept_for_a_body_that_has_begun_and_asked_for_anew_for_one_that_has_not() {
+async fn lowered_quota_spares_only_started_bodies() {
     let world = limited(Options::default(), &[QUOTA]).await;
     let (backend, blob) = (world.backends[0].id, BlobId([7; 16]));
     let mut begun = world.epochs.claim(backend, 2_000).await.unwrap();
@@ -387,7 +387,7 @@ async fn a_drain_recalls_the_portions() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_behind_the_settings_waits_for_them_and_goes_by_their_quota() {
+async fn lagging_node_waits_for_settings_and_uses_their_quota() {
     let world = limited(Options::default(), &[QUOTA]).await;
     let settings = ProposeSettings {
         node: world.handle().identity().node,

@@ -24,7 +24,7 @@ const DRAIN: (BackendState, BackendState) = (BackendState::Active, BackendState:
 const REMOVE: (BackendState, BackendState) = (BackendState::Draining, BackendState::Removed);
 
 #[test]
-fn c2_a_backend_takes_nothing_until_every_open_session_has_read_its_identity() {
+fn activation_needs_every_session_to_read_the_identity() {
     let mut machine = Machine::ready();
     let backend = machine.attach("three");
     let mut written = machine.written(10);
@@ -49,7 +49,7 @@ fn c2_a_backend_takes_nothing_until_every_open_session_has_read_its_identity() {
 }
 
 #[test]
-fn c7_a_long_upload_lands_on_a_draining_backend_but_never_on_a_removed_one() {
+fn old_epoch_commits_to_draining_but_not_removed_backend() {
     let mut machine = Machine::ready();
     let epoch = machine.session.epoch;
     machine.done(set(1, DRAIN.0, DRAIN.1));
@@ -114,7 +114,7 @@ fn c7_a_long_upload_lands_on_a_draining_backend_but_never_on_a_removed_one() {
 }
 
 #[test]
-fn c7_an_epoch_opened_since_the_drain_began_brings_nothing_there() {
+fn epoch_opened_after_drain_cannot_add_replicas() {
     let mut machine = Machine::ready();
     let (blob, _) = machine.put("key");
     let address = replica(1, machine.session.epoch, 0).address();
@@ -143,7 +143,7 @@ fn c7_an_epoch_opened_since_the_drain_began_brings_nothing_there() {
 }
 
 #[test]
-fn c7_a_name_that_comes_back_is_another_backend() {
+fn reattached_name_gets_a_new_backend_id() {
     let mut machine = Machine::ready();
     let old = machine.attach("three");
     let attach = AttachBackend {
@@ -192,7 +192,7 @@ fn a_backend_goes_only_by_the_steps_of_its_life() {
 }
 
 #[test]
-fn c7_a_backend_that_was_never_active_stays_while_an_attempt_on_it_is_to_be_deleted() {
+fn garbage_blocks_removal_of_a_never_active_backend() {
     let mut machine = Machine::ready();
     let backend = machine.attach("three");
     let attempts = vec![attempt(BlobId([9; 16]), backend.0, machine.session.epoch, 1)];

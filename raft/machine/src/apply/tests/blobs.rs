@@ -39,7 +39,7 @@ fn single(machine: &mut Machine) -> BlobId {
 }
 
 #[test]
-fn c1_a_copy_that_returns_to_a_backend_is_another_attempt_than_the_one_in_garbage() {
+fn re_added_replica_is_distinct_from_its_garbage_attempt() {
     let mut machine = Machine::ready();
     let (blob, _) = machine.put("key");
     let gone = remove(&machine, blob, 1, 0, 1);
@@ -70,7 +70,7 @@ fn c1_a_copy_that_returns_to_a_backend_is_another_attempt_than_the_one_in_garbag
 }
 
 #[test]
-fn c1_an_attempt_in_garbage_is_never_added_again() {
+fn attempt_in_garbage_cannot_be_added_again() {
     let mut machine = Machine::ready();
     let (blob, _) = machine.put("key");
     let gone = remove(&machine, blob, 1, 0, 1);
@@ -81,7 +81,7 @@ fn c1_an_attempt_in_garbage_is_never_added_again() {
 }
 
 #[test]
-fn c1_a_copy_of_a_sealed_epoch_is_refused_and_a_sweep_of_it_deletes_nothing_live() {
+fn fenced_epoch_rejects_new_replicas_and_keeps_live_ones() {
     let mut machine = Machine::ready();
     let blob = single(&mut machine);
     let old = machine.session.clone();
@@ -260,7 +260,7 @@ fn a_confirmation_of_rows_that_are_gone_is_passed_over() {
 }
 
 #[test]
-fn m2_garbage_is_paged_by_backend_and_by_the_index_of_death() {
+fn garbage_is_paged_by_backend_and_deletion_index() {
     let mut machine = Machine::ready();
     let mut died = Vec::new();
     for name in ["a", "b", "c"] {

@@ -32,7 +32,7 @@ pub(super) fn rows_of(machine: &Machine, command: Command) -> (usize, Outcome) {
 }
 
 #[test]
-fn c5_the_largest_deletion_of_a_client_stays_within_the_bound() {
+fn largest_batch_delete_stays_within_the_row_limit() {
     let mut machine = Machine::ready();
     // The worst case of a key: a suspended delete that displaces a version and removes a null version.
     let names: Vec<String> = (0..limits::DELETE_KEYS)
@@ -75,7 +75,7 @@ fn c5_the_largest_deletion_of_a_client_stays_within_the_bound() {
 }
 
 #[test]
-fn c5_an_overwrite_of_a_large_object_costs_few_rows() {
+fn overwriting_a_large_object_writes_few_rows() {
     let mut machine = Machine::ready();
     let target = machine.create_upload("key");
     let numbers: Vec<u16> = (1..=300).collect();
@@ -120,7 +120,7 @@ fn c5_an_overwrite_of_a_large_object_costs_few_rows() {
 }
 
 #[test]
-fn c5_a_release_passes_over_listed_parts_a_bounded_number_at_a_time() {
+fn reclaim_skips_listed_parts_in_bounded_steps() {
     let mut machine = Machine::ready();
     let target = machine.create_upload("key");
     // Straight into the tables: what counts is how many rows a step reads.
@@ -197,7 +197,7 @@ fn with_epochs(count: usize) -> (Machine, EpochId) {
 }
 
 #[test]
-fn c5_an_epoch_is_forgotten_without_a_look_at_all_others() {
+fn forgetting_an_epoch_does_not_scan_all_epochs() {
     let (machine, first) = with_epochs(limits::ROWS_SCANNED);
     for epoch in [first, EpochId(first.0 + 5_000), EpochId(first.0 + 10_000)] {
         let swept = |backend| SweepMark {
@@ -212,7 +212,7 @@ fn c5_an_epoch_is_forgotten_without_a_look_at_all_others() {
 }
 
 #[test]
-fn c5_a_backend_is_not_removed_while_there_are_more_epochs_than_a_command_may_look_at() {
+fn backend_removal_is_rejected_beyond_the_scan_limit() {
     let (mut machine, _) = with_epochs(limits::ROWS_SCANNED + 100);
     let set = |from, to| {
         let backend = BackendId(2);
@@ -225,7 +225,7 @@ fn c5_a_backend_is_not_removed_while_there_are_more_epochs_than_a_command_may_lo
 }
 
 #[test]
-fn c5_the_50_tb_object_of_10_000_parts_completes_within_the_bound() {
+fn completing_10_000_parts_writes_few_rows() {
     let mut machine = Machine::ready();
     let target = machine.create_upload("key");
     let part = machine.part(&target, 1, 5 * MIB);
@@ -238,7 +238,7 @@ fn c5_the_50_tb_object_of_10_000_parts_completes_within_the_bound() {
 }
 
 #[test]
-fn c5_a_rejected_command_hands_over_a_bounded_number_of_attempts() {
+fn rejected_command_queues_bounded_garbage() {
     let mut machine = Machine::ready();
     let epoch = machine.session.epoch;
     let blob = machine.blob_id();
@@ -253,7 +253,7 @@ fn c5_a_rejected_command_hands_over_a_bounded_number_of_attempts() {
 }
 
 #[test]
-fn c5_a_version_id_is_unique_within_an_entry_of_many_commands() {
+fn version_ids_are_unique_within_a_log_entry() {
     let mut machine = Machine::with_versioning(Versioning::Enabled);
     let mut envelopes = Vec::new();
     for _ in 0..10 {
@@ -294,7 +294,7 @@ fn c5_a_version_id_is_unique_within_an_entry_of_many_commands() {
 }
 
 #[test]
-fn m1_a_put_among_many_costs_three_lookups_and_no_scan() {
+fn batched_put_costs_three_lookups_and_no_scan() {
     let mut machine = Machine::ready();
     machine.put("key");
     let mut envelopes = Vec::new();
@@ -334,7 +334,7 @@ fn m1_a_put_among_many_costs_three_lookups_and_no_scan() {
 }
 
 #[test]
-fn c5_a_command_beyond_the_bound_is_rejected_with_an_incident_and_leaves_nothing() {
+fn oversized_command_is_rejected_with_an_incident() {
     let machine = Machine::ready();
     let mut transaction = Transaction::new(&machine.tables);
     let incarnation = raft_types::IncarnationCounter::FIRST;
@@ -381,6 +381,6 @@ fn c5_a_command_beyond_the_bound_is_rejected_with_an_incident_and_leaves_nothing
 
 /// The rows of the scan bound: reading 10,000 parts is allowed, one more is not.
 #[test]
-fn c5_the_scan_of_a_complete_may_read_every_part_number() {
+fn scan_limit_equals_the_part_limit() {
     assert_eq!(limits::ROWS_SCANNED, limits::PARTS);
 }

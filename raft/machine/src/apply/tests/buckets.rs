@@ -13,7 +13,7 @@ fn delete(bucket: BucketId) -> Command {
 }
 
 #[test]
-fn m7_a_commit_never_lands_in_a_later_bucket_of_the_same_name() {
+fn commit_never_lands_in_a_recreated_bucket() {
     let mut machine = Machine::ready();
     let written = machine.written(10);
     let late = machine.commit("key", written);
@@ -98,7 +98,7 @@ fn buckets_are_listed_by_name() {
 }
 
 #[test]
-fn h11_a_change_of_buckets_raises_the_revision_of_their_table_only() {
+fn bucket_change_bumps_only_the_bucket_table_revision() {
     let mut machine = Machine::ready();
     let revision = |machine: &Machine, table| queries::revision(&machine.tables, table).unwrap();
     let backends = revision(&machine, raft_types::keys::Table::Backends);

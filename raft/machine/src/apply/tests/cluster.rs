@@ -96,7 +96,7 @@ fn settings(machine: &Machine) -> u8 {
 }
 
 #[test]
-fn h8_an_old_file_never_wins_over_newer_settings() {
+fn stale_config_never_overrides_newer_settings() {
     let mut machine = Machine::ready();
     let taken = |verdict| Outcome::SettingsTaken(verdict);
     assert_eq!(
@@ -142,7 +142,7 @@ fn h8_an_old_file_never_wins_over_newer_settings() {
 }
 
 #[test]
-fn h8_an_operator_replaces_the_settings_that_he_has_seen() {
+fn replacing_settings_requires_the_current_fingerprint() {
     let mut machine = Machine::ready();
     machine.command(offer(1, 1));
     let replace = |seen, content| {

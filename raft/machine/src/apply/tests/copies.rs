@@ -27,7 +27,7 @@ fn send(machine: &mut Machine, copy: CopyReference) -> Outcome {
 }
 
 #[test]
-fn h3_a_copy_shares_the_blob_until_both_are_gone() {
+fn copy_shares_the_blob_until_both_are_deleted() {
     let mut machine = Machine::ready();
     let (blob, put) = machine.put("a");
     let command = copy(&machine, "a", put.version, "b");
@@ -40,7 +40,7 @@ fn h3_a_copy_shares_the_blob_until_both_are_gone() {
 }
 
 #[test]
-fn h3_a_copy_onto_itself_changes_the_metadata_and_keeps_the_bytes() {
+fn self_copy_changes_metadata_and_keeps_the_blob() {
     let mut machine = Machine::ready();
     let (blob, put) = machine.put("a");
     let mut command = copy(&machine, "a", put.version, "a");
@@ -58,7 +58,7 @@ fn h3_a_copy_onto_itself_changes_the_metadata_and_keeps_the_bytes() {
 }
 
 #[test]
-fn h3_a_copy_of_several_blobs_onto_itself_releases_nothing() {
+fn self_copy_of_multi_blob_object_reclaims_nothing() {
     let mut machine = Machine::ready();
     let blobs = vec![machine.new_blob(10, &[1]), machine.new_blob(20, &[2])];
     let commit = machine.commit("a", written_of(blobs));
@@ -78,7 +78,7 @@ fn h3_a_copy_of_several_blobs_onto_itself_releases_nothing() {
 }
 
 #[test]
-fn h3_a_copy_of_a_manifest_counts_on_the_manifest_and_never_on_its_parts() {
+fn copy_references_the_manifest_not_its_parts() {
     let mut machine = Machine::ready();
     let target = machine.create_upload("a");
     let blob = machine.put_part(&target, 1, 5 * MIB);
@@ -96,7 +96,7 @@ fn h3_a_copy_of_a_manifest_counts_on_the_manifest_and_never_on_its_parts() {
 }
 
 #[test]
-fn h3_a_source_that_changed_since_it_was_read_is_refused() {
+fn copy_is_rejected_if_the_source_changed() {
     let mut machine = Machine::ready();
     let (_, put) = machine.put("a");
     let command = copy(&machine, "a", put.version, "b");

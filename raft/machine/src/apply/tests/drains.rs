@@ -61,7 +61,7 @@ fn two_drains_do_not_count_on_each_other() {
 }
 
 #[test]
-fn c7_a_last_copy_goes_only_with_an_abandoned_backend_and_leaves_its_metadata() {
+fn last_replica_is_dropped_only_by_abandoning_its_backend() {
     let mut machine = Machine::ready();
     let blobs = [
         put_on(&mut machine, "only", &[1]),

@@ -91,7 +91,7 @@ fn a_new_boot_seals_the_earlier_session_and_its_epochs() {
 }
 
 #[test]
-fn a_silent_session_is_sealed_only_in_the_term_of_the_leader_that_listened() {
+fn fencing_a_session_requires_the_current_term() {
     let mut machine = Machine::ready();
     let other = machine.open_session(2, 1);
     let seal = |term| {
@@ -114,7 +114,7 @@ fn a_silent_session_is_sealed_only_in_the_term_of_the_leader_that_listened() {
 }
 
 #[test]
-fn h2_attempts_of_a_closing_epoch_are_committed_and_of_a_sealed_one_refused() {
+fn closing_epoch_accepts_commits_and_fenced_one_rejects() {
     let mut machine = Machine::ready();
     let epoch = machine.session.epoch;
     machine.done(close(epoch, &[1, 2]));
@@ -128,7 +128,7 @@ fn h2_attempts_of_a_closing_epoch_are_committed_and_of_a_sealed_one_refused() {
 }
 
 #[test]
-fn h2_a_body_of_several_blobs_may_name_several_epochs() {
+fn multi_blob_object_may_span_epochs() {
     let mut machine = Machine::ready();
     let first = machine.session.epoch;
     let mut session = machine.session.clone();
@@ -142,7 +142,7 @@ fn h2_a_body_of_several_blobs_may_name_several_epochs() {
 }
 
 #[test]
-fn h2_an_upload_outlives_the_epochs_and_session_of_its_parts() {
+fn upload_outlives_the_epoch_and_session_of_its_parts() {
     let mut machine = Machine::ready();
     let target = machine.create_upload("key");
     machine.put_part(&target, 1, 7);
@@ -152,7 +152,7 @@ fn h2_an_upload_outlives_the_epochs_and_session_of_its_parts() {
 }
 
 #[test]
-fn h2_every_epoch_is_swept_twice_on_each_backend_it_used_and_then_forgotten() {
+fn epoch_is_forgotten_after_two_sweeps_per_used_backend() {
     let mut machine = Machine::ready();
     let epoch = machine.session.epoch;
     assert_eq!(
@@ -187,7 +187,7 @@ fn h2_every_epoch_is_swept_twice_on_each_backend_it_used_and_then_forgotten() {
 }
 
 #[test]
-fn h2_an_epoch_that_was_sealed_untold_is_swept_on_every_backend() {
+fn epoch_fenced_without_close_is_swept_on_every_backend() {
     let mut machine = Machine::ready();
     let old = machine.session.clone();
     machine.session = machine.open_session(1, 2);
@@ -206,7 +206,7 @@ fn h2_an_epoch_that_was_sealed_untold_is_swept_on_every_backend() {
 }
 
 #[test]
-fn h2_an_epoch_that_used_no_backend_is_forgotten_when_it_is_sealed() {
+fn unused_epoch_is_forgotten_when_fenced() {
     let mut machine = Machine::ready();
     let epoch = machine.session.epoch;
     machine.done(close(epoch, &[]));

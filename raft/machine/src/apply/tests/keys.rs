@@ -61,7 +61,7 @@ pub(super) fn sealed(machine: &mut Machine, version: u32) -> Written {
 }
 
 #[test]
-fn h9_a_key_wraps_nothing_until_the_keyring_holds_it_and_every_session_proved_it() {
+fn key_activation_needs_keyring_and_every_session_proof() {
     let mut machine = Machine::ready();
     let bucket = machine.bucket;
     machine.done(put(bucket, 1));
@@ -168,7 +168,7 @@ fn a_bucket_with_a_key_takes_no_clear_blob_any_more() {
 }
 
 #[test]
-fn key_versions_follow_each_other_and_an_upload_may_finish_under_the_earlier_one() {
+fn key_versions_are_sequential_and_old_one_stays_usable() {
     let mut machine = encrypted();
     let bucket = machine.bucket;
     assert_eq!(machine.rejection(put(bucket, 1)), Rejection::Changed);
@@ -236,7 +236,7 @@ fn deleting_a_bucket_destroys_its_keys() {
 }
 
 #[test]
-fn c5_a_bucket_of_many_key_versions_is_deleted_and_the_rest_of_them_released() {
+fn deleted_bucket_reclaims_its_key_versions_in_steps() {
     let mut machine = Machine::ready();
     let bucket = machine.bucket;
     for version in 1..=300 {
@@ -259,7 +259,7 @@ fn c5_a_bucket_of_many_key_versions_is_deleted_and_the_rest_of_them_released() {
 
 /// A node's key cache is valid while the revision is unchanged, and it includes which key is active.
 #[test]
-fn h11_the_revision_of_the_keys_moves_with_every_change_of_one() {
+fn every_key_change_bumps_the_key_table_revision() {
     let mut machine = Machine::ready();
     let bucket = machine.bucket;
     let revision =

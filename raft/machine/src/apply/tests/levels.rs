@@ -30,7 +30,7 @@ fn at(feature_level: Option<FeatureLevel>) -> (Machine, Session) {
 }
 
 #[test]
-fn the_level_rises_once_every_node_has_said_in_its_present_session_that_it_knows_it() {
+fn raising_the_level_needs_every_current_session() {
     let (mut machine, other) = at(Some(FeatureLevel::OLDEST));
     let own = machine.session.clone();
     let newest = FeatureLevel::NEWEST;
@@ -53,7 +53,7 @@ fn the_level_rises_once_every_node_has_said_in_its_present_session_that_it_knows
 }
 
 #[test]
-fn a_node_that_does_not_know_the_level_stops_where_it_is_raised_and_not_where_that_is_refused() {
+fn unknown_level_halts_node_only_if_the_raise_is_accepted() {
     let (mut machine, other) = at(None);
     assert_eq!(level(&machine), FeatureLevel::UNNAMED);
     let own = machine.session.clone();
@@ -98,7 +98,7 @@ fn a_cluster_that_begins_with_a_later_level_is_none_for_this_release() {
 
 /// What earlier releases have applied is applied as they did.
 #[test]
-fn the_end_of_a_quarantine_enters_no_row_of_which_earlier_releases_know_nothing() {
+fn ending_quarantine_adds_no_epoch_row_at_the_old_level() {
     for (began, rows) in [(FeatureLevel::UNNAMED, 0), (FeatureLevel::NEWEST, 1)] {
         let (mut machine, _) = at(Some(began));
         machine.propose(super::lives::begin(1, 9, "node-1", 1));

@@ -106,7 +106,7 @@ fn a_life_does_not_begin_before_there_is_a_cluster() {
 }
 
 #[test]
-fn what_no_row_refers_to_in_an_earlier_life_stays_until_an_operator_ends_the_quarantine() {
+fn old_incarnation_is_not_swept_until_quarantine_ends() {
     let mut machine = Machine::ready();
     let old = machine.session.clone();
     machine.put("a");
@@ -164,7 +164,7 @@ fn newest_epoch(machine: &Machine) -> EpochId {
 }
 
 #[test]
-fn a_backend_that_is_drained_stays_until_all_that_an_earlier_life_left_there_is_swept() {
+fn backend_removal_waits_for_sweep_of_old_incarnation() {
     let mut machine = Machine::ready();
     machine.propose(begin(1, 9, "node-1", 1));
     machine.session = machine.open_session(3, 1);

@@ -25,7 +25,7 @@ fn put_if_absent(machine: &mut Machine) -> (Envelope, raft_types::BlobId) {
 }
 
 #[test]
-fn c4_a_retried_conditional_put_is_answered_with_its_success() {
+fn retried_conditional_put_returns_its_first_outcome() {
     let mut machine = Machine::ready();
     let (envelope, blob) = put_if_absent(&mut machine);
     let first = machine.apply(&envelope).unwrap().outcome;
@@ -41,7 +41,7 @@ fn c4_a_retried_conditional_put_is_answered_with_its_success() {
 }
 
 #[test]
-fn c4_a_retried_delete_does_not_delete_what_was_written_since() {
+fn retried_delete_spares_a_later_write() {
     let mut machine = Machine::ready();
     machine.put("key");
     let targets = vec![raft_types::commands::DeleteTarget {
@@ -71,7 +71,7 @@ fn c4_a_retried_delete_does_not_delete_what_was_written_since() {
 }
 
 #[test]
-fn c4_a_commit_that_was_settled_first_never_applies() {
+fn commit_settled_first_never_applies() {
     let mut machine = Machine::ready();
     let (old, _) = machine.put("key");
     let written = machine.written(20);
@@ -97,7 +97,7 @@ fn c4_a_commit_that_was_settled_first_never_applies() {
 }
 
 #[test]
-fn c4_settle_returns_the_outcome_of_an_applied_command_and_touches_no_bytes() {
+fn settling_an_applied_command_returns_its_outcome() {
     let mut machine = Machine::ready();
     let (envelope, blob) = put_if_absent(&mut machine);
     let first = machine.apply(&envelope).unwrap().outcome;
@@ -119,7 +119,7 @@ fn c4_settle_returns_the_outcome_of_an_applied_command_and_touches_no_bytes() {
 }
 
 #[test]
-fn c4_a_late_duplicate_below_the_floor_changes_nothing_at_all() {
+fn late_duplicate_below_the_floor_changes_nothing() {
     let mut machine = Machine::ready();
     let (envelope, blob) = put_if_absent(&mut machine);
     machine.apply(&envelope).unwrap();
@@ -136,7 +136,7 @@ fn c4_a_late_duplicate_below_the_floor_changes_nothing_at_all() {
 }
 
 #[test]
-fn c4_a_rejected_commit_leaves_its_attempts_in_garbage_in_the_same_apply() {
+fn rejected_commit_moves_its_attempts_to_garbage() {
     let mut machine = Machine::ready();
     machine.put("key");
     let (envelope, blob) = put_if_absent(&mut machine);
@@ -159,7 +159,7 @@ fn c4_a_rejected_commit_leaves_its_attempts_in_garbage_in_the_same_apply() {
 }
 
 #[test]
-fn c4_a_sealed_session_is_refused_and_its_bytes_are_left_to_the_sweep() {
+fn fenced_session_is_refused_and_queues_no_garbage() {
     let mut machine = Machine::ready();
     let (envelope, blob) = put_if_absent(&mut machine);
     let mut other = machine.open_session(2, 1);
@@ -202,7 +202,7 @@ fn nothing() -> Command {
 }
 
 #[test]
-fn a_number_beyond_the_window_is_refused_and_the_last_one_within_it_is_not() {
+fn sequence_number_beyond_the_window_is_refused() {
     let mut machine = Machine::ready();
     let session = machine.session.id;
     let floor = machine.session.next;
@@ -270,7 +270,7 @@ fn outcomes_below_the_floor_are_trimmed_a_bounded_number_at_a_time() {
 }
 
 #[test]
-fn an_unsettled_number_keeps_its_outcome_while_others_are_settled_around_it() {
+fn unsettled_outcome_survives_later_commands() {
     let mut machine = Machine::ready();
     let session = machine.session.id;
     let held = machine.session.next;
@@ -287,7 +287,7 @@ fn an_unsettled_number_keeps_its_outcome_while_others_are_settled_around_it() {
 }
 
 #[test]
-fn settle_of_a_number_that_cannot_be_looked_up_is_malformed_and_queues_nothing() {
+fn settling_an_invalid_sequence_number_is_rejected() {
     let mut machine = Machine::ready();
     let session = machine.session.id;
     let attempts = vec![attempt(machine.blob_id(), 1, machine.session.epoch, 5)];

@@ -275,7 +275,7 @@ fn a_running_attempt_that_is_given_up_leaves_the_work_to_repair() {
 }
 
 #[test]
-fn c5_a_malformed_commit_is_rejected_and_its_attempts_are_handed_over() {
+fn malformed_commit_is_rejected_and_queues_its_attempts() {
     type Spoil = fn(&mut raft_types::commands::CommitObject);
     let spoils: [(&str, Spoil); 9] = [
         ("size", |commit| commit.object.size += 1),
@@ -340,7 +340,7 @@ fn the_record_of_an_object_stays_below_its_bound() {
 }
 
 #[test]
-fn c1_a_replica_of_an_unknown_or_foreign_epoch_is_refused() {
+fn replica_of_unknown_or_foreign_epoch_is_rejected() {
     let mut machine = Machine::ready();
     let other = machine.open_session(2, 1);
     for epoch in [EpochId(99), other.epoch] {

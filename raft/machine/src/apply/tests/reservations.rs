@@ -51,7 +51,7 @@ fn used_and_reserved(machine: &Machine) -> (u64, u64) {
 }
 
 #[test]
-fn h1_reserved_turns_into_used_and_stays_so_until_it_is_deleted() {
+fn reserved_bytes_become_used_until_collected() {
     let (mut machine, epoch) = holding();
     machine.put("key");
     assert_eq!(used_and_reserved(&machine), (110, 190));
@@ -75,7 +75,7 @@ fn h1_reserved_turns_into_used_and_stays_so_until_it_is_deleted() {
 }
 
 #[test]
-fn h1_what_is_idle_is_recalled_and_granted_to_the_last_byte() {
+fn idle_reservation_is_recalled_and_granted_in_full() {
     let (mut machine, first) = holding();
     let mut other = machine.open_session(2, 1);
     let second = other.epoch;
@@ -96,7 +96,7 @@ fn h1_what_is_idle_is_recalled_and_granted_to_the_last_byte() {
 }
 
 #[test]
-fn h1_what_a_crashed_node_held_counts_until_the_second_sweep() {
+fn crashed_node_reservation_counts_until_second_sweep() {
     let (mut machine, crashed) = holding();
     machine.session = machine.open_session(1, 2);
     let epoch = machine.session.epoch;

@@ -52,7 +52,7 @@ fn a_completed_upload_becomes_the_object_of_its_listed_parts() {
 }
 
 #[test]
-fn c5_a_range_of_a_large_manifest_reads_only_the_parts_around_it() {
+fn range_of_large_manifest_resolves_to_overlapping_parts() {
     let mut machine = Machine::ready();
     let target = machine.create_upload("key");
     let numbers: Vec<u16> = (1..=200).map(|number| number * 3).collect();
@@ -93,7 +93,7 @@ fn c5_a_range_of_a_large_manifest_reads_only_the_parts_around_it() {
 }
 
 #[test]
-fn m16_a_repeated_complete_is_answered_with_the_first_result() {
+fn repeated_complete_returns_the_first_result() {
     let mut machine = Machine::ready();
     let target = machine.create_upload("key");
     machine.put_part(&target, 1, 7);
@@ -109,7 +109,7 @@ fn m16_a_repeated_complete_is_answered_with_the_first_result() {
 }
 
 #[test]
-fn m16_abort_after_complete_finds_no_upload_and_has_no_effect() {
+fn abort_after_complete_returns_no_such_upload() {
     let mut machine = Machine::ready();
     let target = machine.create_upload("key");
     machine.put_part(&target, 1, 7);
@@ -123,7 +123,7 @@ fn m16_abort_after_complete_finds_no_upload_and_has_no_effect() {
 }
 
 #[test]
-fn m16_a_part_after_complete_is_rejected_and_its_attempts_are_garbage() {
+fn part_after_complete_is_rejected_and_becomes_garbage() {
     let mut machine = Machine::ready();
     let target = machine.create_upload("key");
     let kept = machine.put_part(&target, 1, 7);
@@ -142,7 +142,7 @@ fn m16_a_part_after_complete_is_rejected_and_its_attempts_are_garbage() {
 }
 
 #[test]
-fn m16_completions_are_kept_for_a_day_and_then_forgotten() {
+fn completions_expire_after_a_day() {
     let mut machine = Machine::ready();
     for name in ["a", "b"] {
         let target = machine.create_upload(name);
@@ -318,7 +318,7 @@ fn an_aborted_upload_is_released_in_batches() {
 }
 
 #[test]
-fn a_manifest_that_dies_before_its_unlisted_parts_are_released_takes_them_along() {
+fn deleting_a_manifest_also_reclaims_its_unlisted_parts() {
     let mut machine = Machine::ready();
     let target = machine.create_upload("key");
     for number in 1..=4 {
@@ -391,7 +391,7 @@ fn a_stale_step_of_a_release_is_refused() {
 }
 
 #[test]
-fn a_range_never_shows_a_part_that_is_not_listed_even_before_it_is_released() {
+fn range_never_includes_unlisted_parts() {
     let mut machine = Machine::ready();
     let target = machine.create_upload("key");
     for number in 1..=6 {

@@ -51,7 +51,7 @@ fn marker(result: DeleteResult) -> VersionName {
 }
 
 #[test]
-fn h6_versions_are_ordered_by_commit_and_the_newest_remaining_one_is_promoted() {
+fn deleting_current_version_promotes_the_next_newest() {
     let mut machine = Machine::with_versioning(Versioning::Enabled);
     let (_, one) = put(&mut machine, "key");
     let (_, two) = put(&mut machine, "key");
@@ -65,7 +65,7 @@ fn h6_versions_are_ordered_by_commit_and_the_newest_remaining_one_is_promoted() 
 }
 
 #[test]
-fn h6_removing_the_current_version_above_a_marker_makes_nothing_current() {
+fn deleting_version_above_a_marker_leaves_key_deleted() {
     let mut machine = Machine::with_versioning(Versioning::Enabled);
     let (_, one) = put(&mut machine, "key");
     let deleted = marker(machine.delete("key", None));
@@ -80,7 +80,7 @@ fn h6_removing_the_current_version_above_a_marker_makes_nothing_current() {
 }
 
 #[test]
-fn h6_removing_the_newest_marker_brings_the_version_below_it_back() {
+fn removing_the_last_delete_marker_restores_the_version() {
     let mut machine = Machine::with_versioning(Versioning::Enabled);
     let (_, one) = put(&mut machine, "key");
     let first = marker(machine.delete("key", None));
@@ -93,7 +93,7 @@ fn h6_removing_the_newest_marker_brings_the_version_below_it_back() {
 }
 
 #[test]
-fn h6_a_suspended_write_replaces_the_null_version_wherever_it_is() {
+fn suspended_put_replaces_the_null_version() {
     let mut machine = Machine::ready();
     let (null, _) = put(&mut machine, "key");
     machine.set_versioning(Versioning::Enabled);
@@ -113,7 +113,7 @@ fn h6_a_suspended_write_replaces_the_null_version_wherever_it_is() {
 }
 
 #[test]
-fn h6_a_suspended_delete_leaves_a_null_marker_in_place_of_the_null_version() {
+fn suspended_delete_replaces_null_version_with_a_marker() {
     let mut machine = Machine::with_versioning(Versioning::Enabled);
     let (_, one) = put(&mut machine, "key");
     machine.set_versioning(Versioning::Suspended);
@@ -250,7 +250,7 @@ fn listing_of_versions_pages_through_every_entry_once() {
 }
 
 #[test]
-fn h6_a_null_version_goes_by_its_name_and_not_by_its_id_wherever_it_stands() {
+fn null_version_is_not_found_by_its_internal_id() {
     let mut machine = Machine::ready();
     let (_, null) = put(&mut machine, "key");
     let lookup = |machine: &Machine, name| {

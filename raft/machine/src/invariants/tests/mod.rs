@@ -84,7 +84,7 @@ fn garbage() -> (GarbageKey, GarbageRecord) {
 }
 
 #[test]
-fn i2_finds_a_live_attempt_in_garbage_and_a_dying_one_that_is_not_there() {
+fn i2_finds_garbage_and_replica_state_mismatch() {
     breaks("I2", |state| {
         let (key, record) = garbage();
         state.put(&key, &record);
@@ -99,7 +99,7 @@ fn i2_finds_a_live_attempt_in_garbage_and_a_dying_one_that_is_not_there() {
 }
 
 #[test]
-fn i3_finds_counters_that_are_off() {
+fn i3_finds_wrong_counters() {
     breaks("I3", |state| {
         state.put(&BucketCountersKey { bucket: BUCKET }, &BucketCounters::default());
     });
@@ -166,7 +166,7 @@ fn i4_finds_a_current_version_that_is_not_the_newest() {
 }
 
 #[test]
-fn i5_finds_null_versions_without_pointer_and_pointers_without_version() {
+fn i5_finds_missing_and_dangling_null_pointers() {
     breaks("I5", |state| noncurrent(state, 1, object(1)));
     breaks("I5", |state| {
         let row = NullVersionKey {
@@ -193,7 +193,7 @@ fn i6_finds_outcomes_outside_of_the_window() {
 }
 
 #[test]
-fn i7_finds_epochs_and_incarnations_that_never_were() {
+fn i7_finds_unknown_epochs_and_incarnations() {
     breaks("I7", |state| {
         let replicas = vec![Replica {
             epoch: EpochId(2),
@@ -257,7 +257,7 @@ fn part() -> PartRecord {
 }
 
 #[test]
-fn i9_finds_a_part_that_nobody_owns() {
+fn i9_finds_an_orphaned_part() {
     breaks("I9", |state| {
         state.put(
             &PartKey {
@@ -270,7 +270,7 @@ fn i9_finds_a_part_that_nobody_owns() {
 }
 
 #[test]
-fn i10_finds_work_that_is_missing_and_work_on_nothing() {
+fn i10_finds_missing_and_spurious_work_rows() {
     breaks("I10", |state| {
         state.put(
             &BlobKey { blob: BLOB },
@@ -306,7 +306,7 @@ fn i10_finds_work_that_is_missing_and_work_on_nothing() {
 }
 
 #[test]
-fn i11_finds_names_and_ids_that_do_not_fit() {
+fn i11_finds_mismatched_names_and_ids() {
     breaks("I11", |state| {
         let name = raft_types::BucketName::new("other").unwrap();
         state.put(&BucketNameKey { name }, &BucketNameRecord { bucket: BUCKET });
@@ -332,7 +332,7 @@ fn i12_finds_a_due_row_without_completion() {
 }
 
 #[test]
-fn i13_finds_rows_of_buckets_that_do_not_stand() {
+fn i13_finds_rows_of_nonexistent_buckets() {
     breaks("I13", |state| {
         state.put(
             &CurrentKey {
@@ -366,7 +366,7 @@ fn i13_finds_rows_of_buckets_that_do_not_stand() {
 }
 
 #[test]
-fn i14_finds_live_blobs_without_copies_and_backends_with_two() {
+fn i14_finds_missing_and_duplicate_replicas() {
     breaks("I14", |state| {
         state.put(
             &BlobKey { blob: BLOB },
@@ -404,7 +404,7 @@ fn i14_finds_too_few_shards() {
 }
 
 #[test]
-fn i15_finds_a_blob_sealed_by_a_key_that_its_bucket_does_not_have() {
+fn i15_finds_a_blob_with_an_unknown_key_version() {
     breaks("I15", |state| {
         let mut record = blob();
         let sealing = Sealing {
@@ -428,7 +428,7 @@ fn i15_finds_a_blob_sealed_by_a_key_that_its_bucket_does_not_have() {
 }
 
 #[test]
-fn i16_finds_a_removed_backend_that_holds_something() {
+fn i16_finds_a_nonempty_removed_backend() {
     breaks("I16", |state| {
         state.put(
             &BackendKey {
@@ -440,7 +440,7 @@ fn i16_finds_a_removed_backend_that_holds_something() {
 }
 
 #[test]
-fn i17_finds_what_lies_in_the_future() {
+fn i17_finds_future_timestamps() {
     breaks("I17", |state| {
         let modified = MillisUtc(10);
         state.put(
@@ -457,7 +457,7 @@ fn i17_finds_what_lies_in_the_future() {
 }
 
 #[test]
-fn i18_finds_a_life_without_a_row_and_what_an_earlier_one_left_open() {
+fn i18_finds_missing_incarnation_row_and_stale_session() {
     let second = IncarnationCounter(2);
     breaks("I18", |state| {
         state.put(&raft_types::keys::IdentityKey, &identity(second));
@@ -476,7 +476,7 @@ fn i18_finds_a_life_without_a_row_and_what_an_earlier_one_left_open() {
 }
 
 #[test]
-fn i19_finds_epochs_out_of_order_and_outside_of_their_session() {
+fn i19_finds_misordered_and_out_of_session_epochs() {
     breaks("I19", |state| {
         state.put(&EpochKey { epoch: EpochId(1) }, &epoch(1, 0));
     });
@@ -487,7 +487,7 @@ fn i19_finds_epochs_out_of_order_and_outside_of_their_session() {
 }
 
 #[test]
-fn i20_finds_reservations_of_nobody_and_overdrawn_ones() {
+fn i20_finds_orphaned_and_overdrawn_reservations() {
     let key = ReservationKey {
         backend: BackendId(1),
         epoch: EpochId(9),
@@ -508,7 +508,7 @@ fn i20_finds_reservations_of_nobody_and_overdrawn_ones() {
 }
 
 #[test]
-fn i21_finds_a_finding_without_a_rebuild() {
+fn i21_finds_a_report_entry_without_a_rebuild() {
     breaks("I21", |state| {
         let key = raft_types::keys::FindingKey { kind: 0, number: 0 };
         state.put(&key, &raft_types::records::FindingRecord::default());

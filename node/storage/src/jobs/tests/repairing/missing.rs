@@ -222,7 +222,7 @@ async fn a_copy_of_what_is_deleted_meanwhile_is_garbage() {
 }
 
 #[tokio::test]
-async fn c1_a_sweep_beside_a_repair_leaves_the_new_copy() {
+async fn sweep_during_repair_keeps_the_new_replica() {
     let mut world = outage(2, 2, 1).await;
     let blob = put(&world, "k", SMALL).await;
     end_outage(&world).await;

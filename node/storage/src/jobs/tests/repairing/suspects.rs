@@ -48,7 +48,7 @@ async fn a_sound_suspect_is_present_again_and_mends_the_other() {
 }
 
 #[tokio::test]
-async fn m4_a_suspect_stays_until_its_replacement_was_added() {
+async fn suspect_stays_until_its_replacement_is_added() {
     let world = world(2, 2).await;
     let blob = put(&world, "k", SMALL).await;
     flip(&world, blob, 0);
@@ -83,7 +83,7 @@ async fn an_only_copy_that_is_missing_stays_and_is_not_asked_for_in_every_pass()
 
 /// Each step is that of a job without memory, as on a new leader.
 #[tokio::test]
-async fn m4_mass_suspicion_pauses_repair_until_an_operator_resumes_it() {
+async fn safety_stop_pauses_repair_until_resumed() {
     let world = world(2, 2).await;
     let blobs = put_many(&world, 33).await;
     for blob in &blobs {
@@ -106,7 +106,7 @@ async fn m4_mass_suspicion_pauses_repair_until_an_operator_resumes_it() {
 }
 
 #[tokio::test]
-async fn m4_suspects_that_were_mended_at_once_count_too() {
+async fn cleared_suspects_count_toward_the_safety_stop() {
     let mut world = world(2, 2).await;
     let blobs = put_many(&world, 33).await;
     let jobs = Jobs::start(world.take_jobs());
@@ -128,7 +128,7 @@ async fn m4_suspects_that_were_mended_at_once_count_too() {
 }
 
 #[tokio::test]
-async fn m4_mass_suspicion_holds_the_walk_until_repair_is_resumed() {
+async fn safety_stop_blocks_surplus_removal_until_resumed() {
     let world = world(2, 2).await;
     let sound = put(&world, "sound", SMALL).await;
     for blob in put_many(&world, 33).await {

@@ -29,7 +29,7 @@ async fn running_jobs_follow_the_factor_up_and_down() {
 }
 
 #[tokio::test]
-async fn copies_are_replaced_after_the_threshold_and_the_surplus_goes_when_the_backend_returns() {
+async fn outage_adds_replicas_and_recovery_trims_the_surplus() {
     let world = world(3, 2).await;
     let (kept, lost) = (put(&world, "kept", SMALL).await, put(&world, "lost", SMALL).await);
     world.take_down(1).await;
@@ -81,7 +81,7 @@ async fn the_only_copy_does_not_leave_a_draining_backend_for_one_that_lies() {
 }
 
 #[tokio::test]
-async fn c1_a_copy_that_moves_back_outlives_the_garbage_of_its_first_stay() {
+async fn replica_moved_back_survives_collection_of_the_old_one() {
     let mut world = world(2, 1).await;
     let blob = put(&world, "k", SMALL).await;
     for backend in 0..2 {
@@ -109,7 +109,7 @@ async fn a_move_that_was_cut_off_before_its_removal_ends_without_another_copy() 
 }
 
 #[tokio::test]
-async fn h13_another_leader_goes_on_at_the_cursor_and_comes_round_to_the_rest() {
+async fn new_leader_resumes_at_the_cursor_and_wraps_around() {
     let mut world = world(2, 1).await;
     // The cursor is saved after every page.
     world.jobs.set_times(JobTimes {
@@ -230,7 +230,7 @@ async fn blobs_at_risk_do_not_queue_behind_a_drain_that_does_not_get_on() {
 }
 
 #[tokio::test]
-async fn the_walk_shows_what_is_done_and_what_is_left_whether_it_adds_or_removes() {
+async fn walk_reports_progress_when_adding_and_removing() {
     let world = world(2, 1).await;
     put_many(&world, 5).await;
     let pass = async || {

@@ -79,7 +79,7 @@ async fn the_later_blobs_of_a_body_avoid_the_backend_that_failed_it() {
 }
 
 #[tokio::test]
-async fn m3_strict_acknowledges_no_shortage_and_says_so_before_the_body_where_it_knows() {
+async fn strict_mode_rejects_under_replicated_writes() {
     let mut world = world(2, 2, 2).await;
     world.change_policy(|policy| policy.replication.shortage = Shortage::Refused);
     on_puts(&world, 1, ANSWER_LOST);
@@ -213,7 +213,7 @@ async fn clock_samples_from_before_a_suspend_lose_their_vote() {
 }
 
 #[tokio::test]
-async fn c6_the_clocks_of_two_servers_outvote_a_node_and_two_buckets_of_one_do_not() {
+async fn clock_check_needs_two_distinct_hosts() {
     let mut world = world(2, 2, 2).await;
     let long_ago = ClockReading {
         shown: MillisUtc(1_000),

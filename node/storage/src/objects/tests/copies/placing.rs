@@ -22,7 +22,7 @@ async fn pack_follows_the_settings_as_they_change() {
 }
 
 #[tokio::test]
-async fn m15_spread_takes_the_emptiest_and_counts_dead_bytes() {
+async fn spread_picks_the_emptiest_backend_counting_garbage() {
     let world = world(2, 1, 1).await;
     world.change_policy(|policy| policy.routing = RoutingStrategy::Spread);
     assert_eq!(store(&world, "large", MEDIUM).await, [1]);
@@ -34,7 +34,7 @@ async fn m15_spread_takes_the_emptiest_and_counts_dead_bytes() {
 }
 
 #[tokio::test]
-async fn m5_the_parts_of_an_upload_keep_to_its_backends_and_to_one_substitute() {
+async fn parts_stick_to_their_backends_and_one_substitute() {
     let world = world(4, 2, 2).await;
     world.change_policy(|policy| policy.routing = RoutingStrategy::Spread);
     let upload = world.create_upload("k", None).await;
@@ -57,7 +57,7 @@ async fn m5_the_parts_of_an_upload_keep_to_its_backends_and_to_one_substitute() 
 }
 
 #[tokio::test]
-async fn c7_a_body_under_way_leaves_a_draining_backend_with_its_next_blob() {
+async fn running_put_leaves_draining_backend_at_next_blob() {
     let world = prepared(Options {
         backends: 2,
         blob_bytes: SMALL as u64,

@@ -52,7 +52,7 @@ async fn every_blob_of_a_streamed_body_gets_all_its_copies() {
 }
 
 #[tokio::test]
-async fn m3_a_write_waits_for_write_copies_in_as_many_domains() {
+async fn write_quorum_counts_distinct_failure_domains() {
     for backends in [2, 3] {
         let mut world = world(backends, backends as usize, 2).await;
         if backends == 3 {
@@ -131,7 +131,7 @@ async fn a_copy_that_arrives_after_its_object_was_deleted_is_garbage() {
 }
 
 #[tokio::test]
-async fn the_sweep_waits_for_an_attempt_that_outlasts_its_cancelled_commit_and_its_deletion() {
+async fn sweep_waits_for_running_attempt_of_a_cancelled_commit() {
     let world = world(2, 2, 1).await;
     on_puts(&world, 1, Fault::Stall);
     world.wire.next("CommitObject", Fate::Lost);

@@ -76,7 +76,7 @@ async fn a_read_that_breaks_at_any_byte_goes_on_with_the_next_replica() {
 }
 
 #[tokio::test]
-async fn an_only_replica_that_breaks_is_reopened_while_it_serves_and_not_for_ever() {
+async fn broken_read_of_sole_replica_has_bounded_retries() {
     let chunk = CHUNK as usize;
     let body = bytes(3, 12 * chunk);
     let mut world = World::new().await;
@@ -124,7 +124,7 @@ async fn both_replicas_may_break_as_long_as_another_is_left() {
 }
 
 #[tokio::test]
-async fn wrong_bytes_are_seen_in_the_chunk_that_has_them_and_the_replica_is_suspected() {
+async fn corrupt_chunk_fails_over_and_marks_replica_suspect() {
     let body = bytes(4, (5 * CHUNK) as usize);
     for encrypted in [true, false] {
         let options = Options {

@@ -99,7 +99,7 @@ async fn a_late_read_finds_the_moved_replica_although_another_backend_is_away() 
 }
 
 #[tokio::test]
-async fn a_read_that_runs_ends_well_although_its_bucket_and_the_bucket_s_key_are_deleted() {
+async fn running_read_survives_deletion_of_bucket_and_key() {
     use futures_util::StreamExt;
 
     let mut world = World::with(Options {

@@ -194,7 +194,7 @@ async fn a_location_constraint_must_be_the_region_where_there_is_one() {
 }
 
 #[tokio::test]
-async fn what_clients_always_send_with_a_bucket_is_accepted_and_the_rest_is_501() {
+async fn default_bucket_headers_pass_and_unsupported_get_501() {
     let house = House::new();
     Ask::put("/books?x-id=CreateBucket", "")
         .header("x-amz-bucket-object-lock-enabled", "false")

@@ -157,7 +157,7 @@ async fn a_write_is_never_carried_out_without_a_condition_that_came_with_it() {
 }
 
 #[tokio::test]
-async fn sec_45_conditions_on_a_forbidden_object_tell_nothing() {
+async fn conditional_request_leaks_nothing_when_denied() {
     let house = house();
     let mut answers = Vec::new();
     for key in ["k", "none"] {

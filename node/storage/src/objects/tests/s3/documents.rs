@@ -86,7 +86,7 @@ async fn until(asked: &AtomicBool) {
 }
 
 #[tokio::test]
-async fn sec_43_large_documents_wait_for_room_and_small_ones_for_nobody() {
+async fn only_large_documents_wait_for_memory() {
     let house = house();
     let large = document("large", 1 << 20);
     let (first, first_sender, first_asked) = request(&large);
@@ -134,7 +134,7 @@ async fn a_document_larger_than_all_the_room_has_it_alone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sec_42_a_large_document_that_takes_too_long_gives_its_room_back() {
+async fn large_document_times_out_if_too_slow() {
     let house = house();
     let begun = tokio::time::Instant::now();
     let large = document("large", 1 << 20);

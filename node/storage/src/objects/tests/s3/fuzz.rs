@@ -124,7 +124,7 @@ fn check(
 }
 
 #[test]
-fn sec_24_strangers_get_an_error_whatever_they_send() {
+fn arbitrary_anonymous_requests_are_rejected() {
     check(|house, method, target, headers, body| {
         let Ok(uri) = target.parse::<http::Uri>() else {
             return Ok(());
@@ -153,7 +153,7 @@ fn sec_24_strangers_get_an_error_whatever_they_send() {
 }
 
 #[test]
-fn sec_24_users_get_an_answer_whatever_they_send() {
+fn arbitrary_signed_requests_never_return_500() {
     check(|house, method, target, headers, body| {
         prop_assume!(target.parse::<http::Uri>().is_ok());
         // An earlier case may have deleted it.

@@ -116,7 +116,7 @@ async fn the_authority_stands_for_the_host() {
 }
 
 #[tokio::test]
-async fn sec_38_an_authority_and_a_host_that_differ_are_refused() {
+async fn authority_and_host_mismatch_is_rejected() {
     let house = House::with_books();
     house.gateway.store("books", "k", "old");
     house.gateway.add_bucket("others", "bob");

@@ -11,7 +11,7 @@ use super::support::log;
 use super::support::wire::{Wire, bytes};
 
 #[tokio::test]
-async fn sec_24_a_panic_ends_one_request_with_a_whole_error_and_its_connection() {
+async fn panic_returns_500_and_closes_the_connection() {
     let house = House::with_books();
     house.gateway.store("books", "k", "old");
     house.gateway.state().panics = true;

@@ -197,7 +197,7 @@ async fn presigned_requests_carry_headers_in_their_query() {
 }
 
 #[tokio::test]
-async fn what_a_presigned_query_says_of_the_body_counts_or_is_refused_however_it_is_escaped() {
+async fn presigned_body_parameters_count_in_any_encoding() {
     let house = House::with_books();
     // The CRC32 of `hello`, and another one.
     let (right, wrong) = ("NhCmhg%3D%3D", "AAAAAQ%3D%3D");
@@ -267,7 +267,7 @@ async fn hosts_below_the_domain_name_buckets() {
 }
 
 #[tokio::test]
-async fn encryption_is_granted_where_it_is_always_done_and_said_of_what_is_encrypted() {
+async fn sse_header_is_accepted_only_with_encryption_enabled() {
     let ask = || Ask::put("/books/k", "hello").header("x-amz-server-side-encryption", "AES256");
     let house = House::with_books();
     ask().ask(&house).await.expect_error(501, "NotImplemented");

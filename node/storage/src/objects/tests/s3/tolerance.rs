@@ -34,7 +34,7 @@ async fn headers_and_parameters_that_ask_for_nothing_are_ignored() {
 }
 
 #[tokio::test]
-async fn a_presigned_checksum_of_an_empty_body_is_ignored_and_any_other_enforced() {
+async fn presigned_checksum_is_enforced_unless_of_empty_body() {
     let house = house();
     for (name, checksum, status) in [
         ("crc32", "AAAAAA%3D%3D", 200),

@@ -179,7 +179,7 @@ async fn a_client_that_leaves_in_the_middle_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn sec_38_ambiguous_framing_is_refused_and_the_connection_closed() {
+async fn ambiguous_framing_is_rejected_and_closes_connection() {
     let house = house();
     let signed = Ask::put("/books/k", "new").sign(ALICE).request;
     let plain = String::from_utf8(bytes(&signed, b"new")).unwrap();
@@ -319,7 +319,7 @@ fn chunked_by_transfer(plain: &str, body: &str) -> String {
 /// hides behind one in a value, for whoever looked before us, is a header to us: it must neither change
 /// what was signed nor make a second request of a body.
 #[tokio::test]
-async fn sec_38_a_line_feed_in_a_value_smuggles_nothing() {
+async fn line_feed_in_header_value_smuggles_no_request() {
     let house = house();
     let put = bytes(&Ask::put("/books/k", "new").sign(ALICE).request, b"new");
     let put = String::from_utf8(put).unwrap();
@@ -391,7 +391,7 @@ async fn sec_38_a_line_feed_in_a_value_smuggles_nothing() {
 }
 
 #[tokio::test]
-async fn sec_41_targets_that_are_no_paths_are_refused() {
+async fn unusual_request_targets_are_rejected() {
     let house = house();
     for (request, status) in [
         ("OPTIONS * HTTP/1.1\r\nhost: a\r\n\r\n", 400),
@@ -424,7 +424,7 @@ async fn sec_41_targets_that_are_no_paths_are_refused() {
 }
 
 #[tokio::test]
-async fn sec_38_a_get_with_a_body_is_refused_and_the_connection_closed() {
+async fn get_with_body_is_rejected_and_closes_connection() {
     let house = house();
     for (name, value, body) in [
         ("content-length", "3", "abc"),
@@ -452,7 +452,7 @@ async fn a_target_in_absolute_form_is_the_same_request() {
 }
 
 #[tokio::test]
-async fn sec_48_two_hundred_headers_are_too_many() {
+async fn too_many_headers_are_rejected() {
     let house = house();
     let mut ask = Ask::get("/books/k");
     for index in 0..200 {
@@ -494,7 +494,7 @@ async fn a_body_in_chunks_over_chunked_transfer_is_read_to_its_end() {
 }
 
 #[tokio::test]
-async fn sec_42_a_client_that_goes_silent_holds_nothing_but_its_connection() {
+async fn stalled_upload_does_not_block_reads() {
     let house = house();
     let mut wire = Wire::open(&house);
     wire.write(bytes(

@@ -43,7 +43,7 @@ fn encoded(key: &str) -> String {
 }
 
 #[tokio::test]
-async fn sec_10_11_12_14_every_key_is_itself_in_every_operation() {
+async fn unusual_keys_round_trip_in_every_operation() {
     let house = House::with_books();
     let long = "k".repeat(1024);
     let odd = ODD_KEYS.into_iter().chain([long.as_str()]);
@@ -117,7 +117,7 @@ async fn sec_10_11_12_14_every_key_is_itself_in_every_operation() {
 }
 
 #[tokio::test]
-async fn sec_11_a_path_never_reaches_another_bucket() {
+async fn path_traversal_cannot_reach_another_bucket() {
     let house = house();
     house.gateway.add_bucket("others", "bob");
     house.gateway.store("others", "secret", "s");
@@ -146,7 +146,7 @@ async fn sec_11_a_path_never_reaches_another_bucket() {
 }
 
 #[tokio::test]
-async fn sec_13_a_copy_source_of_any_shape_is_never_a_plain_put() {
+async fn copy_source_header_never_becomes_a_plain_put() {
     let house = house();
     for source in [
         "",
@@ -176,7 +176,7 @@ async fn sec_13_a_copy_source_of_any_shape_is_never_a_plain_put() {
 }
 
 #[tokio::test]
-async fn sec_44_names_of_buckets_are_checked_wherever_they_come_from() {
+async fn bucket_names_are_validated_in_path_and_host() {
     let house = house();
     let long = "a".repeat(64);
     for name in [

@@ -10,7 +10,7 @@ use crate::objects::tests::s3::support::ask::{ALICE, Ask, send};
 use crate::objects::tests::s3::support::chunks;
 
 #[tokio::test]
-async fn sec_24_chunks_without_a_length_are_refused() {
+async fn missing_or_invalid_body_length_is_rejected() {
     let house = house();
     let ask = Ask::put("/books/k", chunks::unsigned(b"new", "")).payload(UNSIGNED_CHUNKS);
     ask.ask(&house).await.expect_error(411, "MissingContentLength");
@@ -71,7 +71,7 @@ fn bombs() -> Vec<(&'static str, Vec<u8>)> {
 }
 
 #[tokio::test]
-async fn sec_40_xml_that_is_not_what_it_should_be_is_refused_quickly() {
+async fn xml_bombs_are_rejected_quickly() {
     let house = house();
     let begun = Instant::now();
     for (name, bomb) in bombs() {
@@ -94,7 +94,7 @@ async fn sec_40_xml_that_is_not_what_it_should_be_is_refused_quickly() {
 }
 
 #[tokio::test]
-async fn sec_41_headers_and_targets_that_are_malformed_empty_or_too_long() {
+async fn malformed_or_oversized_headers_and_uris_are_rejected() {
     let house = house();
     let mut no_host = Ask::get("/books/k").sign(ALICE).request;
     no_host.headers_mut().remove("host");
@@ -141,7 +141,7 @@ async fn sec_41_headers_and_targets_that_are_malformed_empty_or_too_long() {
 }
 
 #[tokio::test]
-async fn sec_41_an_empty_header_is_never_passed_over_where_it_decides() {
+async fn empty_significant_header_is_rejected() {
     let house = house();
     for (name, status, code) in [
         ("if-match", 400, "InvalidArgument"),
@@ -181,7 +181,7 @@ async fn sec_41_an_empty_header_is_never_passed_over_where_it_decides() {
 }
 
 #[tokio::test]
-async fn sec_43_what_a_client_announces_is_never_allocated() {
+async fn huge_declared_length_is_rejected_without_allocating() {
     let house = house();
     let five_tib = (5_u64 << 40).to_string();
     Ask::put("/books/k", "new")
@@ -213,7 +213,7 @@ async fn sec_43_what_a_client_announces_is_never_allocated() {
 }
 
 #[tokio::test]
-async fn sec_48_a_header_that_decides_may_be_there_once() {
+async fn duplicate_significant_header_is_rejected() {
     let house = house();
     for (name, value) in [
         ("host", "localhost:9000"),

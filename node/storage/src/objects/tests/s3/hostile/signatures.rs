@@ -50,7 +50,7 @@ fn in_chunks(pieces: &[&[u8]], tamper: impl Fn(Vec<Vec<u8>>) -> Vec<u8>) -> Requ
 }
 
 #[tokio::test]
-async fn sec_1_unsigned_chunks_do_not_stand_in_for_a_signature() {
+async fn unsigned_chunks_do_not_bypass_authentication() {
     let house = house();
     let ask = || {
         Ask::put(
@@ -75,7 +75,7 @@ async fn sec_1_unsigned_chunks_do_not_stand_in_for_a_signature() {
 }
 
 #[tokio::test]
-async fn sec_2_every_write_refuses_every_wrong_way_to_sign() {
+async fn every_write_rejects_invalid_authentication() {
     let house = house();
     for index in 0..writes().len() {
         let ask = || writes().swap_remove(index);
@@ -120,7 +120,7 @@ async fn sec_2_every_write_refuses_every_wrong_way_to_sign() {
 }
 
 #[tokio::test]
-async fn sec_3_the_seed_of_a_chain_of_chunks_is_verified() {
+async fn seed_signature_of_chunked_upload_is_verified() {
     let house = house();
     let mut request = in_chunks(&[b"new"], |chunks| chunks.concat());
     let header = request.headers()["authorization"]
@@ -137,7 +137,7 @@ async fn sec_3_the_seed_of_a_chain_of_chunks_is_verified() {
 }
 
 #[tokio::test]
-async fn sec_4_a_chain_of_chunks_holds_or_nothing_is_stored() {
+async fn tampered_chunk_chain_stores_nothing() {
     let house = house();
     let pieces: [&[u8]; 2] = [b"hello ", b"world"];
     let tampers: [(&str, Tamper); 8] = [
@@ -198,7 +198,7 @@ async fn sec_4_a_chain_of_chunks_holds_or_nothing_is_stored() {
 }
 
 #[tokio::test]
-async fn sec_5_a_body_that_fails_in_its_middle_leaves_the_old_object() {
+async fn payload_hash_mismatch_keeps_the_old_object() {
     let house = house();
     let ask = Ask::put("/books/k", "new").payload(Payload::Literal(
         "0000000000000000000000000000000000000000000000000000000000000000",
@@ -210,7 +210,7 @@ async fn sec_5_a_body_that_fails_in_its_middle_leaves_the_old_object() {
 }
 
 #[tokio::test]
-async fn sec_6_a_trailer_is_the_one_announced_and_right() {
+async fn wrong_or_undeclared_trailer_is_rejected() {
     let house = house();
     for (trailer, announced) in [
         ("x-amz-checksum-crc32:AAAAAA==\r\n", "x-amz-checksum-crc32"),
@@ -238,7 +238,7 @@ async fn sec_6_a_trailer_is_the_one_announced_and_right() {
 }
 
 #[tokio::test]
-async fn sec_7_a_request_is_good_for_fifteen_minutes_and_one_region() {
+async fn clock_skew_and_wrong_region_are_rejected() {
     let house = house();
     let now = jiff::Timestamp::now();
     for seconds in [-16 * 60, 16 * 60, -86_400] {
@@ -270,7 +270,7 @@ async fn sec_7_a_request_is_good_for_fifteen_minutes_and_one_region() {
 }
 
 #[tokio::test]
-async fn sec_8_a_header_that_means_something_is_signed() {
+async fn unsigned_amz_header_is_rejected() {
     let house = house();
     for (name, value) in [
         ("x-amz-meta-a", "b"),
@@ -306,7 +306,7 @@ async fn sec_8_a_header_that_means_something_is_signed() {
 }
 
 #[tokio::test]
-async fn sec_9_a_presigned_request_is_good_for_what_it_says() {
+async fn expired_or_altered_presigned_url_is_rejected() {
     let house = house();
     for expires in ["-1", "604801", "99999999999999999999", "x", ""] {
         let answer = send(&house.service, Ask::get("/books/k").presign(ALICE, expires)).await;

@@ -6,7 +6,7 @@ use super::{house, untouched};
 use crate::objects::tests::s3::support::ask::{ALICE, Ask, send};
 
 #[tokio::test]
-async fn sec_46_a_sub_resource_that_is_not_built_is_never_a_plain_request() {
+async fn unsupported_subresource_returns_501() {
     let house = house();
     let everywhere = ["torrent", "restore", "select", "uploadid", "Uploads", "versionid"];
     let on_writes = ["attributes", "versions", "logging"];
@@ -47,7 +47,7 @@ async fn sec_46_a_sub_resource_that_is_not_built_is_never_a_plain_request() {
 }
 
 #[tokio::test]
-async fn sec_46_a_delete_that_means_more_than_one_key_deletes_nothing() {
+async fn force_delete_header_deletes_nothing() {
     let house = house();
     let answer = Ask::new(Method::DELETE, "/books/k")
         .header("x-minio-force-delete", "true")
@@ -59,7 +59,7 @@ async fn sec_46_a_delete_that_means_more_than_one_key_deletes_nothing() {
 }
 
 #[tokio::test]
-async fn sec_46_other_services_and_fallbacks_find_no_way_around() {
+async fn other_services_and_methods_never_reach_the_gateway() {
     let house = house();
     for (method, target, status) in [
         (Method::POST, "/?Action=AssumeRole&Version=2011-06-15", 501),
