@@ -10,13 +10,16 @@ use raft_types::records::SettingsRecord;
 use raft_types::secrets::{ChangeSecrets, ReportFile, SettingsFile};
 
 use super::agreement::{Agreement, SettingsError};
+use super::file_users::{AdmittedUsers, FileVersions, HeldUsers};
 use super::inherited_keys::InheritedKeys;
-use super::users::{AdmittedUsers, FileVersions, in_batch};
+use super::users::in_batch;
+
+/// Follows the stored document of the accepted file. It starts a YAML comment, so that earlier releases can read the row.
+const HELD_MARKER: &str = "\n# held users: ";
 
 /// The result of merging a file's edit.
 struct Merged {
     admitted: AdmittedUsers,
-    warnings: Vec<String>,
     inherited: InheritedKeys,
 }
 
@@ -32,6 +35,25 @@ impl Agreement {
         Ok(accepted.is_some_and(|file| file.fingerprint == self.fingerprint(own)))
     }
 
+    /// Whether this is the accepted file, and some of its users are held back.
+    pub(super) fn has_held_users(&self, own: &ClusterSettings) -> Result<bool, Fault> {
+        Ok(self.is_accepted(own)? && !self.held_users()?.is_empty())
+    }
+
+    fn held_users(&self) -> Result<HeldUsers, Fault> {
+        let decode = |file: SettingsFile| -> Option<HeldUsers> {
+            let opened = self
+                .secret
+                .open(Purpose::Settings, &file.fingerprint.0, &file.content)
+                .ok()?;
+            let (_, rest) = std::str::from_utf8(&opened).ok()?.rsplit_once(HELD_MARKER)?;
+            serde_json::from_slice(&hex::decode(rest.lines().next()?).ok()?).ok()
+        };
+        Ok(settings_file(&self.metadata.local())?
+            .and_then(decode)
+            .unwrap_or_default())
+    }
+
     /// Reports a changed file, and applies its changes unless it is stale.
     pub(super) async fn report_file(&self, own: &ClusterSettings) -> Result<(), SettingsError> {
         loop {
@@ -44,12 +66,7 @@ impl Agreement {
 
     async fn try_report(&self, own: &ClusterSettings) -> Result<(), SettingsError> {
         let present = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
-        let Some(Merged {
-            admitted,
-            warnings,
-            inherited,
-        }) = self.merged(&present, own)?
-        else {
+        let Some(Merged { admitted, inherited }) = Box::pin(self.merged(&present, own)).await? else {
             return self.send(Vec::new(), self.report(own)).await;
         };
         let merged = admitted.settings;
@@ -60,8 +77,9 @@ impl Agreement {
         Box::pin(self.prepare(&admitted.to_prepare))
             .await
             .map_err(refused)?;
-        let mut report = self.acceptance(own, &inherited)?;
-        if own.document().len() + inherited.encode().len() + merged.document().len() > SETTINGS_SIZE {
+        let notes = encode_held(&admitted.held) + &inherited.encode();
+        let mut report = self.acceptance(own, &notes)?;
+        if own.document().len() + notes.len() + merged.document().len() > SETTINGS_SIZE {
             // Too large for one command. After a crash in between, the merge is repeated and changes nothing.
             self.replace_after(std::mem::take(&mut deletions), &present, &merged)
                 .await?;
@@ -69,13 +87,13 @@ impl Agreement {
             report.settings = Some(self.with_declarations(self.replacement(&present, &merged)?, &merged));
         }
         self.send(deletions, report).await?;
-        log_warnings(&warnings);
+        log_warnings(&admitted.warnings);
         tracing::info!("updated the cluster settings from this node's configuration file");
         Ok(())
     }
 
     /// The settings with this file's changes; `None` unless this node's previous file is the accepted one.
-    fn merged(
+    async fn merged(
         &self,
         present: &SettingsRecord,
         own: &ClusterSettings,
@@ -90,37 +108,27 @@ impl Agreement {
         }
         let has_admin_changes = ![base, self.fingerprint(own)].contains(&present.fingerprint);
         let current = self.open(present)?;
-        let admit = |old: &ClusterSettings, merged: ClusterSettings| {
-            let versions = FileVersions {
-                old,
-                new: own,
-                current: &current,
-            };
-            self.admit_users(&versions, merged)
+        let held = self.held_users()?;
+        let (old, mut inherited) = match accepted.filter(|_| has_admin_changes) {
+            Some(accepted) => self.open_file(&accepted)?,
+            None => (current.clone(), InheritedKeys::default()),
         };
-        let Some(accepted) = accepted.filter(|_| has_admin_changes) else {
-            return Ok(Some(Merged {
-                admitted: admit(&current, own.clone())?,
-                warnings: Vec::new(),
-                inherited: InheritedKeys::default(),
-            }));
-        };
-        let (old, mut inherited) = self.open_file(&accepted)?;
+        let file = own.to_json()?;
         let mut edit = FileEdit {
             old: old.to_json()?,
-            new: own.to_json()?,
+            new: file.clone(),
         };
         inherited.extend_edit(&mut edit, &current.to_json()?);
-        let (settings, warnings) = edit
-            .reconcile(&current)
-            .map_err(|problems| SettingsError::from(problems).of_merge())?;
-        let admitted = admit(&old, settings)?;
-        inherited.prune(&admitted.settings.to_json()?, &edit.new);
-        Ok(Some(Merged {
-            admitted,
-            warnings,
-            inherited,
-        }))
+        let versions = FileVersions {
+            old: &old,
+            new: own,
+            current: &current,
+            held: &held,
+            last_seen: None,
+        };
+        let admitted = Box::pin(self.admit_users(&versions, edit)).await?;
+        inherited.prune(&admitted.settings.to_json()?, &file);
+        Ok(Some(Merged { admitted, inherited }))
     }
 
     fn open_file(&self, file: &SettingsFile) -> Result<(ClusterSettings, InheritedKeys), SettingsError> {
@@ -157,7 +165,7 @@ impl Agreement {
         let settings = queries::settings(&self.metadata.local())?.map(|row| row.fingerprint);
         let nodes = queries::nodes(&self.metadata.local())?;
         if settings == fingerprint || nodes.iter().all(|(_, node)| node.seen == fingerprint) {
-            let report = self.acceptance(own, &self.inherited_by(own)?)?;
+            let report = self.acceptance(own, &self.inherited_by(own)?.encode())?;
             // It is rejected if another node's file came first.
             let command = ChangeSecrets::ReportFile(report).command();
             self.metadata.execute(command).await?;
@@ -181,7 +189,7 @@ impl Agreement {
                 settings: None,
             })
         });
-        let current = self.acceptance(own, &InheritedKeys::default())?;
+        let current = self.acceptance(own, "")?;
         for report in previous.into_iter().chain([current]) {
             // A rejection must not keep the node from starting. The next call tries again.
             let command = ChangeSecrets::ReportFile(report).command();
@@ -199,13 +207,9 @@ impl Agreement {
         })
     }
 
-    /// A report that makes `own` the accepted file.
-    fn acceptance(
-        &self,
-        own: &ClusterSettings,
-        inherited: &InheritedKeys,
-    ) -> Result<Box<ReportFile>, SettingsError> {
-        let mut stored = [own.document(), inherited.encode().as_bytes()].concat();
+    /// A report that makes `own` the accepted file. `notes` are stored after its document.
+    fn acceptance(&self, own: &ClusterSettings, notes: &str) -> Result<Box<ReportFile>, SettingsError> {
+        let mut stored = [own.document(), notes.as_bytes()].concat();
         if stored.len() + SEALED_OVERHEAD > SETTINGS_SIZE {
             tracing::warn!(
                 "the settings hold too many keys of an earlier file to track; `holdfast admin status` lists them, and \
@@ -229,6 +233,16 @@ impl Agreement {
             outcome => Err(SettingsError::Refused(outcome)),
         }
     }
+}
+
+fn encode_held(held: &HeldUsers) -> String {
+    if held.is_empty() {
+        return String::new();
+    }
+    format!(
+        "{HELD_MARKER}{}",
+        hex::encode(serde_json::json!(held).to_string())
+    )
 }
 
 pub(super) fn log_warnings(warnings: &[String]) {

@@ -122,7 +122,7 @@ impl Adopted {
         let is_partial = file.file.is_managed() || file.file.is_standalone;
         let is_in_step = is_partial && self.settings_status.load().drift.is_empty();
         let is_accepted = self.agreement.is_accepted(file).map_err(SettingsError::from)?;
-        let is_applied = is_in_step || is_accepted || self.agreement.has_edit_of(&file.file);
+        let is_applied = is_in_step || is_accepted || file.file.held_users.get().is_some();
         Ok(if is_applied { Agreed::Own } else { agreed })
     }
 

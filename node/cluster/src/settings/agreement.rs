@@ -93,7 +93,7 @@ impl SettingsError {
     /// Marks a refusal of merged settings as a conflict. A failure to reach the cluster stays as it is.
     pub(super) fn of_merge(self) -> Self {
         match self {
-            Self::Fault(_) | Self::Execute(_) | Self::Changed => self,
+            Self::Fault(_) | Self::Execute(_) | Self::Changed | Self::Conflict(_) => self,
             _ => Self::Conflict(Box::new(self)),
         }
     }
@@ -139,7 +139,7 @@ impl Agreement {
         }
         let fingerprint = self.fingerprint(own);
         let is_new = !self.was_shown(fingerprint)?;
-        if is_new && self.tracks(own)? && self.present().is_ok() {
+        if (is_new || self.has_held_users(own)?) && self.tracks(own)? && self.present().is_ok() {
             Box::pin(self.report_file(own)).await?;
         } else if is_new {
             self.check_secret()?;

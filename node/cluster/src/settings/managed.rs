@@ -13,10 +13,12 @@ use node_storage::jobs::{BackgroundTask, LocalNodeStatus, StepError, next_tick};
 use parking_lot::Mutex;
 use raft_machine::{pair, queries};
 use raft_types::keys::Table;
+use raft_types::records::SettingsRecord;
 
 use super::accepted_file::log_warnings;
 use super::agreement::{Agreed, Agreement, SettingsError};
-use super::users::{AdmittedUsers, FileVersions};
+use super::file_users::{AdmittedUsers, FileVersions, entries_by_user};
+use super::users::copy_user;
 
 const SAVE_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -60,50 +62,76 @@ impl Agreement {
     async fn apply_edit(&self, file: &FileSource) -> Result<(), SettingsError> {
         let row = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
         let present = self.open(&row)?;
-        let Some(edit) = edit_of(file, &present) else {
+        let Some(file_keys) = &file.saved.file_keys else {
             return Ok(());
         };
-        let Some((admitted, warnings)) = self.merge_edit(&edit, &present)? else {
+        let edit = FileEdit::partial(&present, file_keys, &file.cluster_keys);
+        if edit.old == edit.new && file.saved.held_users.is_empty() {
             return Ok(());
-        };
-        self.validate(&admitted.settings)?;
-        Box::pin(self.prepare(&admitted.to_prepare)).await?;
-        self.replace_after(admitted.deletions, &row, &admitted.settings)
-            .await?;
-        log_warnings(&warnings);
+        }
+        let is_paired = pair::get(&self.metadata.local())?.is_some();
+        if !edit.is_in_effect(&present) && checked_part(&edit, file, is_paired).is_stale(&present)? {
+            if is_paired {
+                Box::pin(self.apply_removals(&edit, &row, &present)).await?;
+            }
+            return Ok(());
+        }
+        let admitted = Box::pin(self.merge_edit(edit, file, &present, is_paired)).await?;
+        if admitted.settings.document() != present.document() || !admitted.deletions.is_empty() {
+            self.validate(&admitted.settings)?;
+            Box::pin(self.prepare(&admitted.to_prepare)).await?;
+            self.replace_after(admitted.deletions, &row, &admitted.settings)
+                .await?;
+            log_warnings(&admitted.warnings);
+        }
+        file.held_users.get_or_init(|| admitted.held);
         Ok(())
     }
 
-    /// The settings with the edit, and its warnings. `None` if it is stale or changes nothing.
-    fn merge_edit(
+    async fn merge_edit(
         &self,
-        edit: &FileEdit,
+        edit: FileEdit,
+        file: &FileSource,
         present: &ClusterSettings,
-    ) -> Result<Option<(AdmittedUsers, Vec<String>)>, SettingsError> {
+        is_paired: bool,
+    ) -> Result<AdmittedUsers, SettingsError> {
         // A version of the file may be invalid together with an admin's changes.
         let old = present.with_keys(&edit.old).ok();
-        let new = present.with_keys(&edit.new).ok();
-        let mut versions = FileVersions {
-            old: old.as_ref().unwrap_or(present),
-            new: new.as_ref().unwrap_or(present),
-            current: present,
+        let new = match present.with_keys(&edit.new) {
+            Ok(new) => new,
+            Err(_) => edit.reconcile(present)?.0,
         };
-        let is_paired = pair::get(&self.metadata.local())?.is_some();
-        let remaining = (is_paired && new.is_some()).then(|| versions.remaining(edit));
-        if !edit.is_in_effect(present) && remaining.as_ref().unwrap_or(edit).is_stale(present)? {
-            return Ok(None);
-        }
-        let (merged, warnings) = edit.reconcile(present)?;
-        versions.new = new.as_ref().unwrap_or(&merged);
-        let admitted = self.admit_users(&versions, merged.clone())?;
-        let is_changed = admitted.settings.document() != present.document();
-        Ok(is_changed.then_some((admitted, warnings)))
+        let saved = Some(&file.saved.settings).filter(|saved| is_paired && !saved.is_empty());
+        let saved = saved.and_then(|saved| ClusterSettings::read(saved).ok());
+        let versions = FileVersions {
+            old: old.as_ref().unwrap_or(present),
+            new: &new,
+            current: present,
+            held: &file.saved.held_users,
+            last_seen: is_paired.then(|| saved.as_ref().unwrap_or(present)),
+        };
+        Box::pin(self.admit_users(&versions, edit)).await
     }
 
-    /// Whether a managed file has changed since it was last loaded, and the settings have those changes.
-    pub(super) fn has_edit_of(&self, file: &FileSource) -> bool {
-        self.present()
-            .is_ok_and(|(_, present)| edit_of(file, &present).is_some_and(|edit| edit.is_in_effect(&present)))
+    /// Removes the users that a stale edit removes, and applies nothing else of it.
+    async fn apply_removals(
+        &self,
+        edit: &FileEdit,
+        row: &SettingsRecord,
+        present: &ClusterSettings,
+    ) -> Result<(), SettingsError> {
+        let [old, new] = [&edit.old, &edit.new].map(entries_by_user);
+        let settings = present.edited(|document| {
+            for name in old.keys().filter(|name| !new.contains_key(*name)) {
+                copy_user(document, name, &serde_json::Value::Null);
+            }
+        })?;
+        if settings.document() == present.document() {
+            return Ok(());
+        }
+        self.validate(&settings)?;
+        Box::pin(self.prepare(&settings)).await?;
+        self.replace(row, &settings).await
     }
 
     /// What a machine without metadata must know of the cluster. `own` are the settings of this node's file.
@@ -130,9 +158,19 @@ impl Agreement {
     }
 }
 
-fn edit_of(file: &FileSource, present: &ClusterSettings) -> Option<FileEdit> {
-    let edit = FileEdit::partial(present, file.saved.file_keys.as_ref()?, &file.cluster_keys);
-    (edit.old != edit.new).then_some(edit)
+/// The part of `edit` that can make it stale. The users of a paired site and the held-back ones are decided one by one.
+fn checked_part(edit: &FileEdit, file: &FileSource, is_paired: bool) -> FileEdit {
+    let [old, new] = [&edit.old, &edit.new].map(entries_by_user);
+    let mut base = edit.old.clone();
+    for name in old.keys().chain(new.keys()) {
+        if old.get(name) != new.get(name) && (is_paired || file.saved.held_users.contains_key(name)) {
+            copy_user(&mut base, name, &edit.new);
+        }
+    }
+    FileEdit {
+        old: base,
+        new: edit.new.clone(),
+    }
 }
 
 /// Returns the task that rewrites `cluster.settings_file` whenever the settings, the members or the node's own file
@@ -201,6 +239,12 @@ async fn save(agreement: &Agreement, own: &ClusterSettings) -> Result<(), Assemb
     let saved = SavedCluster {
         founders: own.file.saved.founders.clone(),
         file_keys,
+        held_users: own
+            .file
+            .held_users
+            .get()
+            .unwrap_or(&own.file.saved.held_users)
+            .clone(),
         ..agreement.describe(own)?
     };
     let text = saved.seal(&agreement.secret)?;

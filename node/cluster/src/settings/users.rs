@@ -1,24 +1,22 @@
 //! The users that the settings declare, next to the managed users that a site pair brings.
 //!
 //! A name belongs to a declared user or to a managed one. A managed user beside a declared one would outlive the file's
-//! entry, with a secret that the file may have replaced. So a file's entry takes the place of a managed user that is its
-//! exact copy, and is ignored if the managed user is any other. The node then reports the entry as drift.
+//! entry, with a secret that the file may have replaced. `file_users` decides which of the two a file's edit keeps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use node_common::audit;
-use node_config::{AllowedBuckets, BucketCreation, ClusterSettings, CredentialSettings, FileEdit};
+use node_config::{AllowedBuckets, BucketCreation, ClusterSettings, CredentialSettings};
 use node_crypto::Purpose;
 use node_identity::grants::end_disabled_sessions;
 use raft::View;
-use raft_machine::{Fault, pair, queries, secrets, teams};
+use raft_machine::{Fault, queries, secrets, teams};
 use raft_types::commands::PutUser;
 use raft_types::current::{Batch, Command, Feature, Outcome, Rejection};
-use raft_types::pair::catalog::{Entry, UserEntry};
 use raft_types::records::{AccessKeyRecord, UserRecord};
 use raft_types::teams::EntityKind;
-use raft_types::{Digest, MillisUtc, PrincipalName, Record};
+use raft_types::{MillisUtc, PrincipalName};
 use serde_json::Value as Json;
 
 use super::agreement::{Agreement, SettingsError};
@@ -61,7 +59,7 @@ pub fn declared_users(
     users
 }
 
-fn all_declared(settings: &ClusterSettings) -> BTreeMap<String, UserRecord> {
+pub(super) fn all_declared(settings: &ClusterSettings) -> BTreeMap<String, UserRecord> {
     declared_users(settings, &BTreeSet::new())
 }
 
@@ -108,7 +106,7 @@ fn copy_entry(section: &mut Json, key: &str, name: &str, source: &Json) {
     }
 }
 
-fn items(list: &Json) -> &[Json] {
+pub(super) fn items(list: &Json) -> &[Json] {
     list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
@@ -128,110 +126,34 @@ pub(super) fn in_batch(mut first: Vec<Command>, last: Command) -> Command {
     Command::Batch(Batch { commands: first })
 }
 
-fn put_user(name: PrincipalName, revision: u64, user: Option<UserRecord>) -> Command {
+pub(super) fn put_user(name: PrincipalName, revision: u64, user: Option<UserRecord>) -> Command {
     Command::PutUser(Box::new(PutUser { name, revision, user }))
 }
 
-/// An edit of a file, as whole settings.
-pub(super) struct FileVersions<'a> {
-    pub(super) old: &'a ClusterSettings,
-    pub(super) new: &'a ClusterSettings,
-    /// The settings in effect.
-    pub(super) current: &'a ClusterSettings,
-}
-
-impl FileVersions<'_> {
-    /// `edit` without the changes of users that the other site has brought already. They do not make a file stale.
-    pub(super) fn remaining(&self, edit: &FileEdit) -> FileEdit {
-        let [old, new, current] = [self.old, self.new, self.current].map(all_declared);
-        let mut base = edit.old.clone();
-        for name in old.keys().chain(new.keys()) {
-            if old.get(name) != new.get(name) && current.get(name) == new.get(name) {
-                copy_user(&mut base, name, &edit.new);
-            }
-        }
-        FileEdit {
-            old: base,
-            new: edit.new.clone(),
-        }
-    }
-}
-
-/// The settings that result from a file's edit, without the entries that are ignored.
-pub(super) struct AdmittedUsers {
-    pub(super) settings: ClusterSettings,
-    /// `settings` without the entries that replace managed users. Those are no new users, so their names need no check.
-    pub(super) to_prepare: ClusterSettings,
-    /// Deletes the replaced users. Commit it with the settings, in a batch.
-    pub(super) deletions: Vec<Command>,
+/// Whether a managed user came from another site's settings, and has nothing that settings cannot express.
+pub fn is_settings_copy(view: &View, name: &str, managed: &UserRecord) -> Result<bool, Fault> {
+    let [key] = managed.keys.as_slice() else {
+        return Ok(false);
+    };
+    let plain = UserRecord {
+        revision: managed.revision,
+        buckets: managed.buckets.clone(),
+        create_buckets: managed.create_buckets,
+        keys: vec![AccessKeyRecord {
+            id: key.id.clone(),
+            secret: key.secret.clone(),
+            actions: key.actions.clone(),
+            scopes: key.scopes.clone(),
+            ..AccessKeyRecord::default()
+        }],
+        ..UserRecord::default()
+    };
+    Ok(*managed == plain && !has_entity(view, name)?)
 }
 
 impl Agreement {
-    /// Decides which of a file's users apply. `merged` has all of the file's changes.
-    pub(super) fn admit_users(
-        &self,
-        versions: &FileVersions<'_>,
-        merged: ClusterSettings,
-    ) -> Result<AdmittedUsers, SettingsError> {
-        let view = self.metadata.local();
-        let [old, new, current] = [versions.old, versions.new, versions.current].map(all_declared);
-        let usable = declared_users(versions.current, &secrets::revoked_access_keys(&view)?);
-        let is_standby = pair::get(&view)?.is_some_and(|pair| pair.state.receives());
-        let mut held_back = Vec::new();
-        let mut replacing = Vec::new();
-        let mut deletions = Vec::new();
-        for (name, wanted) in &new {
-            let Ok(principal) = PrincipalName::new(name) else {
-                continue;
-            };
-            let has_key = usable.get(name).is_some_and(|user| !user.keys.is_empty());
-            let is_edited = old.get(name) != Some(wanted);
-            if let Some(managed) = queries::user(&view, &principal)?.filter(|_| !has_key) {
-                held_back.push(name);
-                if self.opened(&managed) == *wanted && !has_entity(&view, name)? {
-                    replacing.push(name);
-                    deletions.push(put_user(principal, managed.revision, None));
-                } else if is_edited {
-                    tracing::error!(
-                        user = name.as_str(),
-                        "ignoring a user of this node's file, because a different managed user has its name; rename it \
-                         in the file, or delete the managed user and run `holdfast admin cluster settings edit`"
-                    );
-                }
-            } else if is_standby
-                && is_edited
-                && ![old.get(name), Some(wanted)].contains(&current.get(name))
-                && self.is_primarys_version(&view, name, usable.get(name))?
-            {
-                // The file may be older than the primary's, and would then bring back a replaced secret.
-                held_back.push(name);
-                tracing::error!(
-                    user = name.as_str(),
-                    "ignoring this file's change of a user, because the primary has sent another version; use the same \
-                     file at both sites"
-                );
-            }
-        }
-        let to_prepare = with_users_of(merged, &held_back, versions.current)?;
-        Ok(AdmittedUsers {
-            settings: with_users_of(to_prepare.clone(), &replacing, versions.new)?,
-            to_prepare,
-            deletions,
-        })
-    }
-
-    /// Whether a declared user is as the sites last exchanged it.
-    fn is_primarys_version(&self, view: &View, name: &str, user: Option<&UserRecord>) -> Result<bool, Fault> {
-        let Some(user) = user.cloned() else {
-            return Ok(false);
-        };
-        let entry = Entry::User(Box::new(UserEntry { user, entity: None }));
-        let digest = Digest(self.secret.mac(Purpose::Fingerprints, &entry.encode()));
-        Ok(pair::entry_row(view, format!("user/{name}"))?.digest == Some(digest))
-    }
-
     /// A managed user in the form of [`declared_users`]. A secret that cannot be opened is empty.
-    fn opened(&self, managed: &UserRecord) -> UserRecord {
+    pub(super) fn opened(&self, managed: &UserRecord) -> UserRecord {
         let mut user = managed.clone();
         user.revision = 0;
         for key in &mut user.keys {
@@ -314,23 +236,6 @@ fn adds_nothing(managed: &UserRecord, declared: &UserRecord) -> bool {
         && managed.request_rate == 0
 }
 
-fn has_entity(view: &View, name: &str) -> Result<bool, Fault> {
+pub(super) fn has_entity(view: &View, name: &str) -> Result<bool, Fault> {
     Ok(teams::get(view, &EntityKind::User.key(name))?.is_some())
-}
-
-fn with_users_of(
-    settings: ClusterSettings,
-    names: &[&String],
-    source: &ClusterSettings,
-) -> Result<ClusterSettings, SettingsError> {
-    if names.is_empty() {
-        return Ok(settings);
-    }
-    let source = source.to_json()?;
-    let edited = settings.edited(|document| {
-        for name in names {
-            copy_user(document, name, &source);
-        }
-    });
-    edited.map_err(|problems| SettingsError::from(problems).of_merge())
 }

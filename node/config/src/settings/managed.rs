@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use std::{fmt, io};
@@ -33,6 +34,8 @@ pub struct SavedCluster {
     pub join_token: Option<String>,
     /// The cluster keys of this node's file when it was last loaded.
     pub file_keys: Option<Json>,
+    /// The users in `file_keys` whose change is held back. The next load retries them.
+    pub held_users: BTreeMap<String, Json>,
 }
 
 /// The keys that a configuration file sets, with variables expanded. Secret.
@@ -48,6 +51,8 @@ pub struct FileSource {
     pub saved: SavedCluster,
     /// Set if the node has started without its file's edit. `saved.file_keys` then stays the base of the next edit.
     pub has_conflict: AtomicBool,
+    /// Set once the file's edit is merged into the settings. It then replaces `saved.held_users`.
+    pub held_users: OnceLock<BTreeMap<String, Json>>,
     /// Why the file's edit is invalid together with `saved`. A node still starts, but a check of the file fails.
     pub edit_problems: Option<crate::Problems>,
     /// Why the default `data_dir` may not be persistent.

@@ -71,6 +71,25 @@ pub async fn check_managed_user(metadata: &Metadata, name: &str) -> Result<(), N
     check_users(metadata, FileUsers::from([(name.to_owned(), None)])).await
 }
 
+/// The new users that would inherit rights, with the reasons. `users` maps their names to their access key ids.
+pub async fn refused_users(
+    metadata: &Metadata,
+    users: BTreeMap<String, Option<String>>,
+) -> Result<Vec<(String, String)>, NameError> {
+    // One search is enough in the usual case.
+    if check_users(metadata, users.clone()).await.is_ok() {
+        return Ok(Vec::new());
+    }
+    let mut refused = Vec::new();
+    for (name, access_key) in users {
+        match check_users(metadata, FileUsers::from([(name.clone(), access_key)])).await {
+            Err(NameError::Taken(why)) => refused.push((name, why)),
+            result => result?,
+        }
+    }
+    Ok(refused)
+}
+
 /// Refuses settings whose new users or buckets would inherit rights.
 pub async fn check_settings(
     metadata: &Metadata,

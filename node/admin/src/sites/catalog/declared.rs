@@ -6,20 +6,22 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api_admin::port::Error;
-use node_cluster::settings::users::{copy_user, declared_users, declares};
+use node_cluster::settings::users::{copy_user, declared_users, declares, is_settings_copy};
+use node_common::audit;
 use node_config::{ClusterSettings, access_keys};
+use node_identity::grants::names;
 use raft_machine::queries;
 use raft_types::PrincipalName;
-use raft_types::current::Command;
-use raft_types::pair::catalog::{Entry, Put, UserEntry};
-use raft_types::records::{AccessKeyRecord, UserRecord};
+use raft_types::current::{Command, Outcome};
+use raft_types::pair::catalog::{Entry, Indexed, Put, UserEntry};
+use raft_types::records::{AccessKeyRecord, FormerNameRecord, NameKind, UserRecord};
 use raft_types::teams::EntityKind;
 use serde_json::{Value as Json, json};
 
 use super::super::channel::internal;
 use super::export::{Catalog, Item, Subject, keys};
 use super::store::{Site, invalid, managed_user, put_user};
-use crate::service::fault;
+use crate::service::{fault, no_outcome};
 use crate::users::validate::ensure;
 
 pub(super) const DECLARED: &str = "a site's settings declare it; change it there too";
@@ -72,6 +74,44 @@ impl Site<'_> {
             self.replace_settings(catalog, &without.map_err(invalid)?)?,
             managed,
         ])
+    }
+
+    /// At the primary, deletes a user that only the standby's settings declared, once they have dropped it. No file of
+    /// this site could remove it.
+    pub(super) async fn follow_removal(self, theirs: &Indexed) -> Result<(), Error> {
+        if theirs.exists || !theirs.is_edited || theirs.stamp.is_none() {
+            return Ok(());
+        }
+        let (catalog, item) = self.read(&theirs.name).await?;
+        let Subject::User(name) = &item.subject else {
+            return Ok(());
+        };
+        let Some(user) = queries::user(&catalog.view, name).map_err(fault)? else {
+            return Ok(());
+        };
+        let is_unchanged = item.row.stamps.last() == theirs.stamp.as_ref() && item.digest == item.row.digest;
+        if !is_unchanged
+            || catalog.declared.contains_key(name.as_str())
+            || !is_settings_copy(&catalog.view, name.as_str(), &user).map_err(fault)?
+        {
+            return Ok(());
+        }
+        let metadata = &self.service.metadata;
+        for key in &user.keys {
+            let former = FormerNameRecord::held_by(&key.id);
+            let recorded = Box::pin(names::record(metadata, NameKind::User, name.as_str(), former)).await;
+            recorded.map_err(internal)?;
+        }
+        let deleted = Box::pin(metadata.execute(put_user(name, user.revision, None))).await;
+        let outcome = deleted.map_err(|error| no_outcome(&error))?;
+        ensure(outcome == Outcome::Done, "it has just changed")?;
+        audit!(
+            WARN,
+            "site.catalog",
+            entry = item.name,
+            "deleted a user that the other site's settings have removed"
+        );
+        Ok(())
     }
 
     /// Pass-through buckets use this site's provider account, so the other site must not choose who reaches them.

@@ -86,6 +86,10 @@ pub(super) async fn sync(
             problems.push(problem(&other.name, "it differs from the primary's"));
             continue;
         }
+        if let Err(error) = Box::pin(site.follow_removal(&other)).await {
+            problems.push(problem(&other.name, error));
+            continue;
+        }
         let put = Put {
             name: other.name.clone(),
             replaces: other.stamp,

@@ -30,12 +30,15 @@ impl Node {
     async fn start(&self, yaml: &str, is_partial: bool) {
         let mut settings = settings_of(yaml);
         if is_partial {
-            let file_keys = Some(self.service.config.lock().cluster.file.cluster_keys.clone());
+            let last = Arc::clone(&self.service.config.lock().cluster.file);
+            let file_keys = Some(last.cluster_keys.clone());
+            let held_users = last.held_users.get().unwrap_or(&last.saved.held_users).clone();
             settings.file = Arc::new(FileSource {
                 cluster_keys: settings.file.cluster_keys.clone(),
                 settings_file: Some("settings".into()),
                 saved: SavedCluster {
                     file_keys,
+                    held_users,
                     ..SavedCluster::default()
                 },
                 ..FileSource::default()
@@ -202,6 +205,217 @@ async fn slow_each_change_works_in_either_order() {
             }
         }
     }
+}
+
+/// A step of a scenario. A file is a list of users, each with its name, key id and secret.
+#[derive(Clone, Copy)]
+enum Step {
+    LoadA(&'static [(&'static str, &'static str, u8)]),
+    LoadB(&'static [(&'static str, &'static str, u8)]),
+    /// The primary sends its changes.
+    Push,
+    Switch,
+    /// Makes `shop` the owner of a bucket at A.
+    Own,
+    /// The only keys that work at B.
+    Works(&'static [(&'static str, u8)]),
+    /// The keys in which B's settings differ from its file.
+    Drift(&'static [&'static str]),
+}
+
+/// Runs the steps with whole and with partial files. Both sites start with the users `shop` and `till`.
+async fn play(steps: &[Step]) {
+    let file_of = |users: &[(&str, &str, u8)]| {
+        let users = users
+            .iter()
+            .map(|&(name, id, secret)| user(name, id, secret, READS_DATA));
+        file_with(&String::from_iter(users), "")
+    };
+    for is_partial in [false, true] {
+        let mut file = file_of(&[SHOP, TILL]);
+        let (a, b) = Box::pin(sites(&file, &file)).await;
+        let mut roles = [&a, &b];
+        for (index, step) in steps.iter().enumerate() {
+            let case = format!("step {index}, partial: {is_partial}");
+            match *step {
+                Step::LoadA(users) => a.start(&file_of(users), is_partial).await,
+                Step::LoadB(users) => {
+                    file = file_of(users);
+                    b.start(&file, is_partial).await;
+                    let is_merged = b.service.config.lock().cluster.file.held_users.get().is_some();
+                    assert!(!is_partial || is_merged || b.drift(&file).is_empty(), "{case}");
+                }
+                Step::Push => drop(roles[0].sync().await),
+                Step::Switch => {
+                    switch(roles[0], roles[1]).await;
+                    roles.reverse();
+                }
+                Step::Own => {
+                    let set = SetBucketOwner::new(a.photos(), "shop".parse().unwrap());
+                    a.done(Command::SetBucketOwner(set)).await;
+                }
+                Step::Works(keys) => {
+                    let working = Vec::from_iter(IDS.into_iter().filter_map(|id| Some((id, b.secret(id)?))));
+                    assert_eq!(working, keys, "{case}");
+                }
+                Step::Drift(keys) => assert_eq!(b.drift(&file), keys, "{case}"),
+            }
+        }
+        assert!(b.accepts("app-key"));
+        shut_down([a, b]).await;
+    }
+}
+
+const SHOP: (&str, &str, u8) = ("shop", "one", 1);
+const TILL: (&str, &str, u8) = ("till", "two", 1);
+
+#[tokio::test]
+async fn a_promoted_site_rotates_a_user_that_its_file_lacked() {
+    use Step::{Drift, LoadA, LoadB, Push, Switch, Works};
+    Box::pin(play(&[
+        LoadA(&[SHOP, ("new", "three", 1)]),
+        Push,
+        Switch,
+        LoadB(&[SHOP, ("new", "three", 2)]),
+        Works(&[("one", 1), ("three", 2)]),
+        Drift(&[]),
+        LoadB(&[SHOP]),
+        Works(&[("one", 1)]),
+    ]))
+    .await;
+}
+
+#[tokio::test]
+async fn a_user_leaves_with_the_only_file_that_had_it() {
+    use Step::{LoadA, Push, Switch, Works};
+    Box::pin(play(&[
+        LoadA(&[SHOP, TILL, ("new", "three", 1)]),
+        Push,
+        Switch,
+        Push,
+        Works(&[("one", 1), ("two", 1), ("three", 1)]),
+        LoadA(&[SHOP, TILL]),
+        Push,
+        Works(&[("one", 1), ("two", 1)]),
+    ]))
+    .await;
+}
+
+#[tokio::test]
+async fn a_promoted_site_skips_a_version() {
+    use Step::{Drift, LoadA, LoadB, Push, Switch, Works};
+    Box::pin(play(&[
+        LoadA(&[("shop", "one", 2), TILL]),
+        Push,
+        Switch,
+        LoadB(&[("shop", "one", 3)]),
+        Works(&[("one", 3)]),
+        Drift(&[]),
+    ]))
+    .await;
+}
+
+#[tokio::test]
+async fn a_reused_name_blocks_no_removal() {
+    use Step::{Drift, LoadA, LoadB, Own, Push, Works};
+    Box::pin(play(&[
+        Own,
+        LoadA(&[TILL]),
+        Push,
+        LoadB(&[TILL]),
+        LoadB(&[("shop", "three", 2)]),
+        Works(&[]),
+        Drift(&["users[shop]"]),
+    ]))
+    .await;
+}
+
+#[tokio::test]
+async fn a_kept_key_id_blocks_no_removal() {
+    use Step::{LoadA, LoadB, Push, Works};
+    Box::pin(play(&[
+        LoadA(&[("shop", "three", 2), TILL]),
+        Push,
+        LoadB(&[("shop", "four", 3), ("legacy", "three", 2)]),
+        Works(&[("three", 2)]),
+    ]))
+    .await;
+}
+
+#[tokio::test]
+async fn held_back_entries_apply_after_a_promotion() {
+    use Step::{Drift, LoadA, LoadB, Push, Switch, Works};
+    const FILE: Step = LoadB(&[("shop", "one", 3), ("new", "three", 2)]);
+    Box::pin(play(&[
+        LoadA(&[("shop", "one", 2), ("new", "three", 1)]),
+        Push,
+        FILE,
+        FILE,
+        Works(&[("one", 2), ("three", 1)]),
+        Switch,
+        FILE,
+        Works(&[("one", 3), ("three", 2)]),
+        Drift(&[]),
+    ]))
+    .await;
+}
+
+#[tokio::test]
+async fn a_superseded_entry_is_not_retried() {
+    use Step::{LoadA, LoadB, Push, Switch, Works};
+    const FILE: Step = LoadB(&[("shop", "one", 3)]);
+    Box::pin(play(&[
+        LoadA(&[("shop", "one", 2)]),
+        Push,
+        FILE,
+        LoadA(&[("shop", "one", 4)]),
+        Push,
+        Switch,
+        LoadB(&[("shop", "one", 3), ("new", "three", 1)]),
+        Works(&[("one", 4), ("three", 1)]),
+    ]))
+    .await;
+}
+
+#[tokio::test]
+async fn removing_a_held_back_entry_removes_its_user() {
+    use Step::{LoadA, LoadB, Push, Works};
+    Box::pin(play(&[
+        LoadA(&[SHOP, ("new", "three", 1)]),
+        Push,
+        LoadB(&[SHOP, ("new", "three", 2)]),
+        LoadB(&[SHOP]),
+        Works(&[("one", 1)]),
+    ]))
+    .await;
+}
+
+#[tokio::test]
+async fn an_entry_takes_no_key_id_of_a_managed_user() {
+    use Step::{Drift, LoadB, Works};
+    Box::pin(play(&[
+        LoadB(&[SHOP, ("new", "app-key", 1)]),
+        Works(&[("one", 1)]),
+        Drift(&["users[new]"]),
+    ]))
+    .await;
+}
+
+#[tokio::test]
+async fn a_stale_edit_still_removes_users() {
+    let both = user("shop", "one", 1, READS_DATA) + &user("till", "two", 1, READS_DATA);
+    let file = file_with(&both, "");
+    let (a, b) = Box::pin(sites(&file, &file)).await;
+    // An admin has deleted the bucket's entry, which the edit changes.
+    let edit = a
+        .service
+        .agreement
+        .edit(|all| all["buckets"] = serde_json::Value::Null);
+    Box::pin(edit).await.unwrap();
+    a.start(&shop("one", 2).replace("name: data", "name: logs"), true)
+        .await;
+    assert_eq!([a.secret("one"), a.secret("two")], [Some(1), None]);
+    shut_down([a, b]).await;
 }
 
 #[tokio::test]
