@@ -15,8 +15,9 @@ use super::Findings;
 const STANDALONE_ADVICE: &str = "; `serve DIR` takes its master key from HOLDFAST_MASTER_KEY_FILE, see \
     docs/guides/production.md#protect-a-serve-dir-folder";
 
-/// The blobs that are checked for plaintext. Blob ids are random, so the first ones are a uniform sample.
-const SAMPLED_BLOBS: usize = 1_000;
+/// The blobs that are checked for plaintext. Blob ids are random, so the first ones are a uniform sample. It is small,
+/// because the leader assesses the cluster all the time.
+const SAMPLED_BLOBS: usize = 16;
 
 impl Findings<'_> {
     /// Runs last, because most notes follow from the figures of the other checks.

@@ -39,7 +39,9 @@ impl Rig<'_> {
     /// Appends each sample's number to `line`.
     fn requests(&self, line: &str, body: &[u8]) -> Counts {
         let sample = |number| self.meter.during(|| self.send(&format!("{line}{number}"), body));
-        median(&Vec::from_iter((0..SAMPLES).map(sample)))
+        let samples = Vec::from_iter((0..SAMPLES).map(sample));
+        eprintln!("the samples of {line}: {samples:?}");
+        median(&samples)
     }
 
     /// Each sample follows a write, so that a cached scan cannot serve it.
