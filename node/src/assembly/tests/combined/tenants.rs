@@ -159,9 +159,15 @@ fn file_user_returns_only_with_its_key() {
 #[test]
 fn file_user_cannot_take_a_managed_name() {
     let mut world = World::new(0);
-    world.tenant("ann", "");
+    let ann = world.tenant("ann", "");
     world.set_file_user(Some("file-key"));
-    assert!(world.reload_refusal().contains("managed user ann"));
+    world.reload();
+    for _ in 0..2 {
+        world.expect(&Login("file-key".to_owned(), SECRET.to_owned()), "GET /", 403);
+        world.expect(&ann, "GET /", 200);
+        assert!(world.reports("config-drift"));
+        world.start();
+    }
 }
 
 #[test]
