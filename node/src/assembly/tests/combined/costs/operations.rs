@@ -19,6 +19,9 @@ use super::{BODY, Table, at_both_sizes, check, median};
 const SAMPLES: usize = 11;
 /// Lets the followers finish their part of an operation.
 const AFTERMATH: Duration = Duration::from_millis(5);
+/// Timers fire in bursts, and one burst can cover most of the reads if these follow each other at once. This is no
+/// multiple of a timer's period.
+const READ_GAP: Duration = Duration::from_millis(73);
 
 struct Rig<'a> {
     world: World,
@@ -37,11 +40,12 @@ impl Rig<'_> {
     }
 
     /// Appends each sample's number to `line`.
-    fn requests(&self, line: &str, body: &[u8]) -> Counts {
-        let sample = |number| self.meter.during(|| self.send(&format!("{line}{number}"), body));
-        let samples = Vec::from_iter((0..SAMPLES).map(sample));
-        eprintln!("the samples of {line}: {samples:?}");
-        median(&samples)
+    fn requests(&self, line: &str, body: &[u8], gap: Duration) -> Counts {
+        let sample = |number| {
+            sim::sleep(gap);
+            self.meter.during(|| self.send(&format!("{line}{number}"), body))
+        };
+        median(&Vec::from_iter((0..SAMPLES).map(sample)))
     }
 
     /// Each sample follows a write, so that a cached scan cannot serve it.
@@ -98,8 +102,8 @@ fn measure(meter: &Meter, objects: usize) -> Table {
     }
     // The first status starts the census, which every later write keeps current.
     let status = rig.status();
-    let get = rig.requests("GET /data/old", b"");
-    let put = rig.requests("PUT /data/new", BODY);
+    let get = rig.requests("GET /data/old", b"", READ_GAP);
+    let put = rig.requests("PUT /data/new", BODY, Duration::ZERO);
     let repair = rig.repair();
 
     for name in [LOOKUPS, COMMANDS, BACKEND_CALLS, LOG_SYNCS, DISK_SYNCS] {
