@@ -9,7 +9,7 @@ use raft_types::limits::SETTINGS_SIZE;
 use raft_types::records::SettingsRecord;
 use raft_types::secrets::{ChangeSecrets, ReportFile, SettingsFile};
 
-use super::agreement::{Agreement, SettingsError};
+use super::agreement::{Agreement, Load, SettingsError};
 use super::file_users::{AdmittedUsers, FileVersions, HeldUsers};
 use super::inherited_keys::InheritedKeys;
 use super::users::in_batch;
@@ -55,18 +55,18 @@ impl Agreement {
     }
 
     /// Reports a changed file, and applies its changes unless it is stale.
-    pub(super) async fn report_file(&self, own: &ClusterSettings) -> Result<(), SettingsError> {
+    pub(super) async fn report_file(&self, load: Load, own: &ClusterSettings) -> Result<(), SettingsError> {
         loop {
-            match self.try_report(own).await {
+            match self.try_report(load, own).await {
                 Err(SettingsError::Changed) => {}
                 result => return result,
             }
         }
     }
 
-    async fn try_report(&self, own: &ClusterSettings) -> Result<(), SettingsError> {
+    async fn try_report(&self, load: Load, own: &ClusterSettings) -> Result<(), SettingsError> {
         let present = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
-        let Some(Merged { admitted, inherited }) = Box::pin(self.merged(&present, own)).await? else {
+        let Some(Merged { admitted, inherited }) = Box::pin(self.merged(load, &present, own)).await? else {
             return self.send(Vec::new(), self.report(own)).await;
         };
         let merged = admitted.settings;
@@ -95,6 +95,7 @@ impl Agreement {
     /// The settings with this file's changes; `None` unless this node's previous file is the accepted one.
     async fn merged(
         &self,
+        load: Load,
         present: &SettingsRecord,
         own: &ClusterSettings,
     ) -> Result<Option<Merged>, SettingsError> {
@@ -124,6 +125,7 @@ impl Agreement {
             new: own,
             current: &current,
             held: &held,
+            load,
             last_seen: None,
         };
         let admitted = Box::pin(self.admit_users(&versions, edit)).await?;

@@ -108,6 +108,13 @@ pub enum Agreed {
     Others(Box<ClusterSettings>),
 }
 
+/// Why a node loads its file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Load {
+    Start,
+    Reload,
+}
+
 /// Reconciles one node's settings with the cluster's, using the cluster secret.
 #[derive(Debug)]
 pub struct Agreement {
@@ -128,8 +135,12 @@ impl Agreement {
     /// # Errors
     /// The settings in effect cannot be determined, or the cluster cannot use them: see [`validate`](Self::validate).
     pub async fn reach(&self, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
+        Box::pin(self.reach_on(Load::Reload, own)).await
+    }
+
+    async fn reach_on(&self, load: Load, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
         if own.file.is_managed() {
-            return Box::pin(self.reach_managed(own)).await;
+            return Box::pin(self.reach_managed(load, own)).await;
         }
         if own.file.is_standalone {
             self.check_folder_key(own)?;
@@ -139,8 +150,9 @@ impl Agreement {
         }
         let fingerprint = self.fingerprint(own);
         let is_new = !self.was_shown(fingerprint)?;
-        if (is_new || self.has_held_users(own)?) && self.tracks(own)? && self.present().is_ok() {
-            Box::pin(self.report_file(own)).await?;
+        let is_due = is_new || load == Load::Reload && self.has_held_users(own)?;
+        if is_due && self.tracks(own)? && self.present().is_ok() {
+            Box::pin(self.report_file(load, own)).await?;
         } else if is_new {
             self.check_secret()?;
             // Validate before proposing, so that settings rejected here never take effect on other nodes.
@@ -179,7 +191,7 @@ impl Agreement {
             SettingsError::Names(NameError::Taken(_)) => is_paired,
             error => matches!(error, SettingsError::Conflict(_)),
         };
-        match Box::pin(self.reach(own)).await {
+        match Box::pin(self.reach_on(Load::Start, own)).await {
             Err(error) if is_conflict(&error) => {
                 own.file.has_conflict.store(true, Ordering::Relaxed);
                 tracing::error!(

@@ -1,7 +1,7 @@
 //! Decides which of a file's changes of users apply.
 //!
 //! Each entry is decided on its own, so one that cannot apply blocks no other entry and no removal. Such an entry is held
-//! back: the node reports it as drift, and each later load of the file retries it, until the settings' user changes in
+//! back: the node reports it as drift, and each reload of the file retries it, until the settings' user changes in
 //! another way.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ use raft_types::records::{FormerNameRecord, NameKind, UserRecord};
 use raft_types::{Digest, PrincipalName, Record};
 use serde_json::{Value as Json, json};
 
-use super::agreement::{Agreement, SettingsError};
+use super::agreement::{Agreement, Load, SettingsError};
 use super::users::{all_declared, copy_user, declared_users, has_entity, is_settings_copy, items, put_user};
 
 /// The held-back entries by user name. Secret. Each has these fields:
@@ -25,6 +25,7 @@ use super::users::{all_declared, copy_user, declared_users, has_entity, is_setti
 /// - `base`: a document with the user's entry from before the change, if there was one.
 /// - `id`: the access key id of the held-back entry.
 /// - `against`: a fingerprint of the user that the settings have kept.
+/// - `clash`: whether a managed user had the entry's name.
 pub(super) type HeldUsers = BTreeMap<String, Json>;
 
 type Users = BTreeMap<String, UserRecord>;
@@ -41,6 +42,7 @@ pub(super) struct FileVersions<'a> {
     pub(super) current: &'a ClusterSettings,
     /// What the last load of the file has held back.
     pub(super) held: &'a HeldUsers,
+    pub(super) load: Load,
     /// The settings that this node last saw, if nothing else shows that its changes of users are up to date.
     pub(super) last_seen: Option<&'a ClusterSettings>,
 }
@@ -131,17 +133,29 @@ impl Agreement {
         let managed = Users::from_iter(managed.map(|(name, user)| (name.to_string(), user)));
         let revoked = secrets::revoked_access_keys(&view)?;
 
-        // Repeat the held-back changes that nothing has superseded.
+        let removals = Box::pin(self.remove_copies(&edit, versions.held)).await?;
+
+        // Repeat the held-back changes that nothing has superseded. A start repeats only those that the file has
+        // changed again, because a node may restart with a file that is out of date.
         let mut retried = BTreeSet::new();
-        for (name, held) in versions.held {
-            let is_usable = key_id(new.get(name)).is_some_and(|id| !revoked.contains(id));
-            if is_usable && held["against"] == self.fingerprint_text(current.get(name)) {
-                copy_user(&mut edit.old, name, &held["base"]);
+        let mut held = HeldUsers::new();
+        for (name, record) in versions.held {
+            let Some(id) = key_id(new.get(name)) else {
+                continue;
+            };
+            if record["against"] != self.fingerprint_text(current.get(name)) {
+                continue;
+            }
+            let is_requested = versions.load == Load::Reload || old.get(name) != new.get(name);
+            if is_requested && !revoked.contains(id) {
+                copy_user(&mut edit.old, name, &record["base"]);
                 retried.insert(name);
+            } else {
+                held.insert(name.clone(), record.clone());
             }
         }
         let mut decisions = self.decide_entries(&view, versions, &retried, &managed)?;
-        Box::pin(self.remove_copies(&view, versions, &managed, &mut decisions)).await?;
+        decisions.deleted.extend(removals);
 
         // Without a pair, a new entry that reuses a name or an admin's key id refuses the file.
         let added = decisions.edited.iter().filter(|name| {
@@ -166,7 +180,6 @@ impl Agreement {
         }
         decisions.hold_taken_ids(&new, &current, &managed, &unchanged);
 
-        let mut held = HeldUsers::new();
         for (name, why) in &decisions.held {
             tracing::error!(
                 user = name.as_str(),
@@ -177,6 +190,7 @@ impl Agreement {
                 "base": only_user(&edit.old, name),
                 "id": key_id(new.get(name)),
                 "against": self.fingerprint_text(current.get(name)),
+                "clash": why == NAME_CLASH,
             });
             held.insert(name.clone(), record);
         }
@@ -228,8 +242,10 @@ impl Agreement {
             {
                 let is_equal = self.opened(managed) == *wanted && !has_entity(view, name)?;
                 let is_usable = wanted.keys.iter().all(|key| !revoked.contains(&key.id));
-                if is_equal || is_primary && is_edited && is_usable && is_settings_copy(view, name, managed)?
-                {
+                let is_namesake =
+                    was_clash(versions.held, name) && key_id(Some(wanted)) != key_id(Some(managed));
+                let may_replace = is_primary && is_edited && is_usable && !is_namesake;
+                if is_equal || may_replace && is_settings_copy(view, name, managed)? {
                     decisions
                         .deleted
                         .insert(name.clone(), put_user(principal, managed.revision, None));
@@ -243,15 +259,23 @@ impl Agreement {
                 // The file may be older than this third version, and would then bring back a replaced secret.
                 let digest = usable.get(name).map(|user| self.user_digest(user));
                 let is_exchanged = pair::entry_row(view, format!("user/{name}"))?.digest == digest;
-                let is_news = |seen: &Users| !is_exchanged || seen.get(name) != current.get(name);
-                if !retried.contains(name) && last_seen.as_ref().is_some_and(is_news) {
+                // Only a standby can tell that the other site sent it. At a primary, another node's file may have.
+                let is_sent = is_standby && is_exchanged;
+                // An admin's limits on a key that leaves the file must not keep its secret valid.
+                let old_id = key_id(old.get(name));
+                let drops_key = key_id(current.get(name)) == old_id && key_id(Some(wanted)) != old_id;
+                let is_known = is_sent || is_exchanged && drops_key;
+                let is_news = |seen: &Users| !is_known || seen.get(name) != current.get(name);
+                let is_revoked =
+                    pair.is_some() && key_id(Some(wanted)).is_some_and(|id| revoked.contains(id));
+                if is_revoked || !retried.contains(name) && last_seen.as_ref().is_some_and(is_news) {
                     tracing::error!(
                         user = name.as_str(),
                         "ignoring this file's change of a user, because the settings have another version; update the \
                          file, or if it is right, run `holdfast admin cluster settings edit`"
                     );
                     decisions.late.insert(name.clone());
-                } else if is_standby && is_exchanged {
+                } else if is_sent {
                     decisions.held.insert(name.clone(), OTHER_VERSION.to_owned());
                 }
             }
@@ -259,43 +283,37 @@ impl Agreement {
         Ok(decisions)
     }
 
-    /// Deletes the managed copies of the users that leave the file.
-    async fn remove_copies(
+    /// The commands that delete the managed copies of the users that leave the file, by user name.
+    pub(super) async fn remove_copies(
         &self,
-        view: &View,
-        versions: &FileVersions<'_>,
-        managed: &Users,
-        decisions: &mut Decisions,
-    ) -> Result<(), SettingsError> {
-        let Some(pair) = pair::get(view)? else {
-            return Ok(());
+        edit: &FileEdit,
+        held: &HeldUsers,
+    ) -> Result<BTreeMap<String, Command>, SettingsError> {
+        let view = self.metadata.local();
+        let mut deleted = BTreeMap::new();
+        let Some(pair) = pair::get(&view)? else {
+            return Ok(deleted);
         };
-        let [old, new] = [versions.old, versions.new].map(all_declared);
-        for (name, user) in managed {
-            let held_id = versions.held.get(name).and_then(|held| held["id"].as_str());
-            let (Some(id), Some(own_id), Ok(principal)) = (
-                key_id(old.get(name)).or(held_id),
-                key_id(Some(user)),
-                PrincipalName::new(name),
-            ) else {
+        let [old, new] = [&edit.old, &edit.new].map(entries_by_user);
+        for (principal, user) in queries::users(&view)? {
+            let name = principal.to_string();
+            let written = old
+                .get(&name)
+                .and_then(|entry| entry["access_key_id"].as_str().or(entry["access_key"].as_str()));
+            let held_id = held.get(&name).and_then(|record| record["id"].as_str());
+            let id = written.map(|id| id.replace("$$", "$"));
+            let (Some(id), Some(own_id)) = (id.as_deref().or(held_id), key_id(Some(&user))) else {
                 continue;
             };
-            // At a standby, an entry with another id may have been a namesake of the primary's user.
-            let is_same_user = pair.state.sends() || id == own_id;
-            if !new.contains_key(name) && is_same_user && is_settings_copy(view, name, user)? {
-                names::record(
-                    &self.metadata,
-                    NameKind::User,
-                    name,
-                    FormerNameRecord::held_by(own_id),
-                )
-                .await?;
-                decisions
-                    .deleted
-                    .insert(name.clone(), put_user(principal, user.revision, None));
+            // At a standby or after a clash, an entry with another id may have been a namesake of the other site's user.
+            let is_same_user = id == own_id || pair.state.sends() && !was_clash(held, &name);
+            if !new.contains_key(&name) && is_same_user && is_settings_copy(&view, &name, &user)? {
+                let former = FormerNameRecord::held_by(own_id);
+                names::record(&self.metadata, NameKind::User, &name, former).await?;
+                deleted.insert(name, put_user(principal, user.revision, None));
             }
         }
-        Ok(())
+        Ok(deleted)
     }
 
     /// The digest that the catalog of a site pair has for a declared user.
@@ -308,6 +326,10 @@ impl Agreement {
     fn fingerprint_text(&self, user: Option<&UserRecord>) -> Json {
         json!(user.map(|user| hex::encode(self.user_digest(user).0)))
     }
+}
+
+fn was_clash(held: &HeldUsers, name: &str) -> bool {
+    held.get(name).is_some_and(|record| record["clash"] == true)
 }
 
 fn key_id(user: Option<&UserRecord>) -> Option<&str> {

@@ -16,8 +16,8 @@ use raft_types::keys::Table;
 use raft_types::records::SettingsRecord;
 
 use super::accepted_file::log_warnings;
-use super::agreement::{Agreed, Agreement, SettingsError};
-use super::file_users::{AdmittedUsers, FileVersions, entries_by_user};
+use super::agreement::{Agreed, Agreement, Load, SettingsError};
+use super::file_users::{AdmittedUsers, FileVersions, HeldUsers, entries_by_user};
 use super::users::copy_user;
 
 const SAVE_INTERVAL: Duration = Duration::from_millis(250);
@@ -30,7 +30,11 @@ impl Agreement {
     /// down never brings old settings back.
     ///
     /// Cluster keys in the node's file can be edited if the cluster still has the values that the edit replaces.
-    pub(super) async fn reach_managed(&self, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
+    pub(super) async fn reach_managed(
+        &self,
+        load: Load,
+        own: &ClusterSettings,
+    ) -> Result<Agreed, SettingsError> {
         self.check_secret()?;
         if self.revision()? == 0 && !own.backends.is_empty() {
             self.validate(own)?;
@@ -51,7 +55,7 @@ impl Agreement {
             );
         }
         loop {
-            match Box::pin(self.apply_edit(&own.file)).await {
+            match Box::pin(self.apply_edit(load, &own.file)).await {
                 Ok(()) => return Ok(Agreed::Others(Box::new(self.present()?.1))),
                 Err(SettingsError::Changed) => {}
                 Err(error) => return Err(error.of_merge()),
@@ -59,7 +63,7 @@ impl Agreement {
         }
     }
 
-    async fn apply_edit(&self, file: &FileSource) -> Result<(), SettingsError> {
+    async fn apply_edit(&self, load: Load, file: &FileSource) -> Result<(), SettingsError> {
         let row = queries::settings(&self.metadata.local())?.ok_or(SettingsError::Missing)?;
         let present = self.open(&row)?;
         let Some(file_keys) = &file.saved.file_keys else {
@@ -70,13 +74,19 @@ impl Agreement {
             return Ok(());
         }
         let is_paired = pair::get(&self.metadata.local())?.is_some();
-        if !edit.is_in_effect(&present) && checked_part(&edit, file, is_paired).is_stale(&present)? {
+        let old = old_version(&edit, &present);
+        // Without the old version, nothing shows whether the edit is older than the settings.
+        let is_unknown = is_paired && old.is_none();
+        if is_unknown
+            || !edit.is_in_effect(&present) && checked_part(&edit, file, is_paired).is_stale(&present)?
+        {
             if is_paired {
-                Box::pin(self.apply_removals(&edit, &row, &present)).await?;
+                Box::pin(self.apply_removals(&edit, &file.saved.held_users, &row, &present)).await?;
             }
             return Ok(());
         }
-        let admitted = Box::pin(self.merge_edit(edit, file, &present, is_paired)).await?;
+        let old = old.as_ref().unwrap_or(&present);
+        let admitted = Box::pin(self.merge_edit(load, edit, file, old, &present, is_paired)).await?;
         if admitted.settings.document() != present.document() || !admitted.deletions.is_empty() {
             self.validate(&admitted.settings)?;
             Box::pin(self.prepare(&admitted.to_prepare)).await?;
@@ -90,13 +100,14 @@ impl Agreement {
 
     async fn merge_edit(
         &self,
+        load: Load,
         edit: FileEdit,
         file: &FileSource,
+        old: &ClusterSettings,
         present: &ClusterSettings,
         is_paired: bool,
     ) -> Result<AdmittedUsers, SettingsError> {
         // A version of the file may be invalid together with an admin's changes.
-        let old = present.with_keys(&edit.old).ok();
         let new = match present.with_keys(&edit.new) {
             Ok(new) => new,
             Err(_) => edit.reconcile(present)?.0,
@@ -104,10 +115,11 @@ impl Agreement {
         let saved = Some(&file.saved.settings).filter(|saved| is_paired && !saved.is_empty());
         let saved = saved.and_then(|saved| ClusterSettings::read(saved).ok());
         let versions = FileVersions {
-            old: old.as_ref().unwrap_or(present),
+            old,
             new: &new,
             current: present,
             held: &file.saved.held_users,
+            load,
             last_seen: is_paired.then(|| saved.as_ref().unwrap_or(present)),
         };
         Box::pin(self.admit_users(&versions, edit)).await
@@ -117,6 +129,7 @@ impl Agreement {
     async fn apply_removals(
         &self,
         edit: &FileEdit,
+        held: &HeldUsers,
         row: &SettingsRecord,
         present: &ClusterSettings,
     ) -> Result<(), SettingsError> {
@@ -126,12 +139,14 @@ impl Agreement {
                 copy_user(document, name, &serde_json::Value::Null);
             }
         })?;
-        if settings.document() == present.document() {
+        let copies = Box::pin(self.remove_copies(edit, held)).await?;
+        if settings.document() == present.document() && copies.is_empty() {
             return Ok(());
         }
         self.validate(&settings)?;
         Box::pin(self.prepare(&settings)).await?;
-        self.replace(row, &settings).await
+        self.replace_after(copies.into_values().collect(), row, &settings)
+            .await
     }
 
     /// What a machine without metadata must know of the cluster. `own` are the settings of this node's file.
@@ -156,6 +171,19 @@ impl Agreement {
             ..SavedCluster::default()
         })
     }
+}
+
+/// `present` with the keys of the old file, or with only its users if an admin's changes have made the rest invalid.
+fn old_version(edit: &FileEdit, present: &ClusterSettings) -> Option<ClusterSettings> {
+    let with_users = |document: &mut serde_json::Value| {
+        for name in entries_by_user(&edit.old).keys() {
+            copy_user(document, name, &edit.old);
+        }
+    };
+    present
+        .with_keys(&edit.old)
+        .or_else(|_| present.edited(with_users))
+        .ok()
 }
 
 /// The part of `edit` that can make it stale. The users of a paired site and the held-back ones are decided one by one.

@@ -26,8 +26,8 @@ fn shop(id: &str, secret: u8) -> String {
 }
 
 impl Node {
-    /// Starts with this file. A partial one has `cluster.settings_file`.
-    async fn start(&self, yaml: &str, is_partial: bool) {
+    /// The next version of this node's file. A partial one has `cluster.settings_file`.
+    fn next_file(&self, yaml: &str, is_partial: bool) -> Box<ClusterSettings> {
         let mut settings = settings_of(yaml);
         if is_partial {
             let last = Arc::clone(&self.service.config.lock().cluster.file);
@@ -44,6 +44,17 @@ impl Node {
                 ..FileSource::default()
             });
         }
+        settings
+    }
+
+    async fn reload(&self, yaml: &str, is_partial: bool) {
+        let settings = self.next_file(yaml, is_partial);
+        Box::pin(self.service.agreement.reach(&settings)).await.unwrap();
+        self.service.config.lock().cluster = *settings;
+    }
+
+    async fn start(&self, yaml: &str, is_partial: bool) {
+        let settings = self.next_file(yaml, is_partial);
         let agreed = Box::pin(self.service.agreement.reach_at_start(&settings)).await;
         agreed.unwrap();
         self.service.config.lock().cluster = *settings;
@@ -212,6 +223,8 @@ async fn slow_each_change_works_in_either_order() {
 enum Step {
     LoadA(&'static [(&'static str, &'static str, u8)]),
     LoadB(&'static [(&'static str, &'static str, u8)]),
+    /// Like `LoadB`, but without a restart.
+    ReloadB(&'static [(&'static str, &'static str, u8)]),
     /// The primary sends its changes.
     Push,
     Switch,
@@ -244,6 +257,10 @@ async fn play(steps: &[Step]) {
                     b.start(&file, is_partial).await;
                     let is_merged = b.service.config.lock().cluster.file.held_users.get().is_some();
                     assert!(!is_partial || is_merged || b.drift(&file).is_empty(), "{case}");
+                }
+                Step::ReloadB(users) => {
+                    file = file_of(users);
+                    b.reload(&file, is_partial).await;
                 }
                 Step::Push => drop(roles[0].sync().await),
                 Step::Switch => {
@@ -302,17 +319,98 @@ async fn a_user_leaves_with_the_only_file_that_had_it() {
 }
 
 #[tokio::test]
-async fn a_promoted_site_skips_a_version() {
-    use Step::{Drift, LoadA, LoadB, Push, Switch, Works};
+async fn a_promoted_site_skips_a_version_only_with_a_whole_file() {
+    for (is_partial, secret) in [(false, 3), (true, 2)] {
+        let (a, b) = Box::pin(sites(&shop("one", 1), &shop("one", 1))).await;
+        a.load(&shop("one", 2)).await;
+        assert!(a.sync().await.is_empty());
+        switch(&a, &b).await;
+        b.start(&shop("one", 3), is_partial).await;
+        assert_eq!(b.secret("one"), Some(secret));
+        assert_eq!(b.drift(&shop("one", 3)).is_empty(), !is_partial);
+        shut_down([a, b]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_lagging_node_of_the_primary_revives_no_secret() {
+    for [second, third] in [["one", "one"], ["two", "three"]] {
+        let (a, b) = Box::pin(sites(&shop("one", 1), &shop("one", 1))).await;
+        for file in [shop(second, 2), shop(third, 3)] {
+            a.load(&file).await;
+            assert!(a.sync().await.is_empty());
+        }
+        a.service.config.lock().cluster = *settings_of(&shop("one", 1));
+        a.reload(&shop(second, 2), true).await;
+        assert!(a.sync().await.is_empty());
+        assert_eq!([a.secret(third), b.secret(third)], [Some(3); 2]);
+        shut_down([a, b]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_revoked_key_replaces_no_newer_one() {
+    use Step::{LoadA, Push, ReloadB, Switch, Works};
     Box::pin(play(&[
-        LoadA(&[("shop", "one", 2), TILL]),
+        LoadA(&[("shop", "three", 2), TILL]),
+        Push,
+        LoadA(&[("shop", "four", 3), TILL]),
         Push,
         Switch,
-        LoadB(&[("shop", "one", 3)]),
-        Works(&[("one", 3)]),
-        Drift(&[]),
+        ReloadB(&[("shop", "three", 2)]),
+        Works(&[("four", 3)]),
     ]))
     .await;
+}
+
+#[tokio::test]
+async fn a_namesake_with_another_key_id_deletes_no_user() {
+    use Step::{LoadA, LoadB, Push, ReloadB, Switch, Works};
+    Box::pin(play(&[
+        LoadA(&[SHOP, ("new", "three", 1)]),
+        Push,
+        LoadB(&[SHOP, ("new", "four", 2)]),
+        Switch,
+        ReloadB(&[SHOP, ("new", "four", 2)]),
+        Works(&[("one", 1), ("three", 1)]),
+        ReloadB(&[SHOP, ("other", "five", 2)]),
+        Works(&[("one", 1), ("three", 1), ("five", 2)]),
+    ]))
+    .await;
+}
+
+#[tokio::test]
+async fn a_stale_edit_removes_a_managed_copy() {
+    let (a, b) = Box::pin(sites(&file_with("", ""), &file_with("", ""))).await;
+    a.load(&shop("one", 1)).await;
+    assert!(a.sync().await.is_empty());
+    b.start(&shop("one", 2), true).await;
+    assert!(b.managed("shop").is_some());
+    let edit = b
+        .service
+        .agreement
+        .edit(|all| all["buckets"] = serde_json::Value::Null);
+    Box::pin(edit).await.unwrap();
+    b.reload(&file_with("", "").replace("name: data", "name: logs"), true)
+        .await;
+    assert_eq!(b.secret("one"), None);
+    shut_down([a, b]).await;
+}
+
+#[tokio::test]
+async fn an_invalid_old_file_revives_no_secret() {
+    let (a, b) = Box::pin(sites(&shop("one", 1), &shop("one", 1))).await;
+    a.load(&shop("one", 3)).await;
+    assert!(a.sync().await.is_empty());
+    let mut cluster_keys = settings_of(&shop("one", 1)).file.cluster_keys.clone();
+    cluster_keys["oidc"] = 1.into();
+    b.service.config.lock().cluster.file = Arc::new(FileSource {
+        cluster_keys,
+        ..FileSource::default()
+    });
+    b.reload(&shop("one", 2), true).await;
+    assert_eq!(b.secret("one"), Some(3));
+    shut_down([a, b]).await;
 }
 
 #[tokio::test]
@@ -343,8 +441,8 @@ async fn a_kept_key_id_blocks_no_removal() {
 }
 
 #[tokio::test]
-async fn held_back_entries_apply_after_a_promotion() {
-    use Step::{Drift, LoadA, LoadB, Push, Switch, Works};
+async fn held_back_entries_apply_with_a_reload_after_a_promotion() {
+    use Step::{Drift, LoadA, LoadB, Push, ReloadB, Switch, Works};
     const FILE: Step = LoadB(&[("shop", "one", 3), ("new", "three", 2)]);
     Box::pin(play(&[
         LoadA(&[("shop", "one", 2), ("new", "three", 1)]),
@@ -354,6 +452,11 @@ async fn held_back_entries_apply_after_a_promotion() {
         Works(&[("one", 2), ("three", 1)]),
         Switch,
         FILE,
+        Works(&[("one", 2), ("three", 1)]),
+        // A start keeps them held back while it applies other changes.
+        LoadB(&[("shop", "one", 3), ("new", "three", 2), ("more", "four", 1)]),
+        Works(&[("one", 2), ("three", 1), ("four", 1)]),
+        ReloadB(&[("shop", "one", 3), ("new", "three", 2)]),
         Works(&[("one", 3), ("three", 2)]),
         Drift(&[]),
     ]))
@@ -362,7 +465,7 @@ async fn held_back_entries_apply_after_a_promotion() {
 
 #[tokio::test]
 async fn a_superseded_entry_is_not_retried() {
-    use Step::{LoadA, LoadB, Push, Switch, Works};
+    use Step::{LoadA, LoadB, Push, ReloadB, Switch, Works};
     const FILE: Step = LoadB(&[("shop", "one", 3)]);
     Box::pin(play(&[
         LoadA(&[("shop", "one", 2)]),
@@ -371,7 +474,7 @@ async fn a_superseded_entry_is_not_retried() {
         LoadA(&[("shop", "one", 4)]),
         Push,
         Switch,
-        LoadB(&[("shop", "one", 3), ("new", "three", 1)]),
+        ReloadB(&[("shop", "one", 3), ("new", "three", 1)]),
         Works(&[("one", 4), ("three", 1)]),
     ]))
     .await;
