@@ -34,7 +34,7 @@ pub struct SavedCluster {
     pub join_token: Option<String>,
     /// The cluster keys of this node's file when it was last loaded.
     pub file_keys: Option<Json>,
-    /// The users in `file_keys` whose change is held back. The next load retries them.
+    /// The users in `file_keys` whose change is held back. The next reload retries them.
     pub held_users: BTreeMap<String, Json>,
 }
 
