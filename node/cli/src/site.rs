@@ -1,4 +1,4 @@
-//! `holdfast admin site`.
+//! `holdfast admin cluster site`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

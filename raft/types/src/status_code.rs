@@ -380,7 +380,7 @@ catalogue! {
         => "See `holdfast admin buckets replication status`.";
     SitePairUnhealthy = "site-pair-unhealthy", Problem, after 60,
         "The two sites disagree, or cannot reach each other."
-        => "See `holdfast admin site status`.";
+        => "See `holdfast admin cluster site status`.";
 
     // Metadata backups.
     BackupRefused = "backup-refused", Problem, after 0,

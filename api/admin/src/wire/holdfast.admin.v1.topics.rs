@@ -13712,7 +13712,7 @@ pub mod sign_on_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// The options of `holdfast admin site invite` and `pair`.
+/// The options of `holdfast admin cluster site invite` and `pair`.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

@@ -14,7 +14,7 @@ from hosts import Host, Network, Terminal
 from manual import Section, Step, split_lines
 
 STATUS = Step("holdfast admin status")
-SITE_STATUS = Step("holdfast admin site status")
+SITE_STATUS = Step("holdfast admin cluster site status")
 UPLOAD = Step("mkdir photos; for n in {1..12}; do head -c 50k /dev/urandom > photos/$n.jpg; done\n"
               "aws s3 sync --quiet photos s3://photos")
 COMPARE = Step("rm -rf copy; aws s3 sync --quiet s3://photos copy --exclude '*' --include '*.jpg'; diff -r photos copy")

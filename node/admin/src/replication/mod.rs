@@ -122,7 +122,7 @@ async fn find(service: &AdminService, bucket: &str) -> Result<(BucketId, SiteRec
 /// The state machine rejects these changes too, but some of them take several commands.
 fn refuse_covered(service: &AdminService, id: BucketId) -> Result<(), Error> {
     let pair = raft_machine::pair::covering(&service.metadata.local(), id).map_err(fault)?;
-    let why = "the bucket is replicated with its whole site; see `holdfast admin site`";
+    let why = "the bucket is replicated with its whole site; see `holdfast admin cluster site`";
     pair.map_or(Ok(()), |_| Err(Error::Refused(why.to_owned())))
 }
 

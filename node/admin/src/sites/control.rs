@@ -97,7 +97,7 @@ fn with_role_of(pair: &PairRecord, stored: &PairRecord) -> PairRecord {
 
 /// Sends no request.
 pub(super) async fn connect(service: &AdminService) -> Result<(PairRecord, Channel), Error> {
-    let unpaired = || refused("this site is not paired; see `holdfast admin site pair --help`");
+    let unpaired = || refused("this site is not paired; see `holdfast admin cluster site pair --help`");
     let pair = read(service).await?.ok_or_else(unpaired)?;
     let (peer, key) = pair.peer.as_ref().zip(pair.link_key()).ok_or_else(unpaired)?;
     let channel = Channel::open(service, peer, key).boxed().await?;

@@ -95,7 +95,7 @@ impl BackgroundTask for ExchangeWithSite {
     }
 
     fn show_failure(&self, status: &LocalNodeStatus, why: Option<&str>) {
-        let problem = why.map(|why| format!("site pair: {why}; see `holdfast admin site status`"));
+        let problem = why.map(|why| format!("site pair: {why}; see `holdfast admin cluster site status`"));
         status.set_problem(Code::SitePairUnhealthy, problem);
     }
 }

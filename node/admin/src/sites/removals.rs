@@ -246,7 +246,7 @@ pub(super) async fn serve(service: &AdminService, pair: &PairRecord, request: By
 
 pub(super) fn require_standby(pair: &PairRecord) -> Result<(), Error> {
     if !pair.state.receives() {
-        let why = "only the standby does this; see `holdfast admin site status`";
+        let why = "only the standby does this; see `holdfast admin cluster site status`";
         return Err(Error::Refused(why.to_owned()));
     }
     Ok(())

@@ -223,7 +223,7 @@ pub(super) async fn promote(
         rejoin(service, admin, &mut pair, &channel).await?;
     }
     if other.state.sends() {
-        let why = "the other site is the primary; run `holdfast admin site demote` there";
+        let why = "the other site is the primary; run `holdfast admin cluster site demote` there";
         return waiting(service, why.to_owned(), true).await;
     }
     if pair.state != PairState::Primary {

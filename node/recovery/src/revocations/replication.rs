@@ -63,7 +63,7 @@ impl StateComparison<'_> {
             kept = common_pair(ours.clone(), kept);
             self.report.warnings.insert(
                 "both histories may have changed the site pair, so this site accepts only the writes and the link key \
-                 that both accept; repeat `holdfast admin site invite` and `site pair`, and if this site is fenced, \
+                 that both accept; repeat `holdfast admin cluster site invite` and `site pair`, and if this site is fenced, \
                  then run `site demote` or `site promote --force` here; or end the pair with `site unpair`"
                     .to_owned(),
             );

@@ -277,7 +277,7 @@ pub(crate) fn rejected(command: &'static str, rejection: Rejection, conditions: 
         Rejection::Standby => Error::refused(
             ErrorCode::InvalidBucketState,
             "This bucket is a read-only standby. Write to its primary, or ask an operator to run `holdfast admin \
-             buckets replication promote` or `holdfast admin site promote`.",
+             buckets replication promote` or `holdfast admin cluster site promote`.",
         ),
         Rejection::Covered => Error::refused(
             ErrorCode::InvalidBucketState,

@@ -88,7 +88,7 @@ impl<'a> Discard<'a> {
             Ok(Outcome::Deleted(deletions)) => deletions.results,
             Ok(Outcome::Rejected(Rejection::Changed | Rejection::NotStandby)) => {
                 return Err(Error::bucket(
-                    "the sites' roles have just changed; see `holdfast admin site status`, and repeat this",
+                    "the sites' roles have just changed; see `holdfast admin cluster site status`, and repeat this",
                 ));
             }
             other => return Err(Error::bucket(format!("cannot discard a version: {other:?}"))),

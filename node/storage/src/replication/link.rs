@@ -190,7 +190,7 @@ impl Link {
             _ if self.is_passive() => Ok(false),
             Some(peer) if peer.role == Some(Role::Primary) && self.site.is_standby() => Ok(false),
             Some(peer) if peer.role == Some(Role::Primary) && self.pair.is_some() => Err(Error::bucket(
-                "the other site accepts no replicas; see `holdfast admin site status`",
+                "the other site accepts no replicas; see `holdfast admin cluster site status`",
             )),
             Some(peer) if peer.role == Some(Role::Primary) => Err(Error::bucket(
                 "both sides accept writes; run `holdfast admin buckets replication demote` at one of them",
@@ -317,7 +317,7 @@ async fn site_store(
     let key = pair
         .link_key()
         .and_then(|key| gateway.policy().credential(&key.id));
-    let missing = "the link key is not in use; see `holdfast admin site status`";
+    let missing = "the link key is not in use; see `holdfast admin cluster site status`";
     let (peer, key) = pair.peer.as_ref().zip(key).ok_or(missing)?;
     let secret = key.secret.expose();
     let targets = &gateway.targets;

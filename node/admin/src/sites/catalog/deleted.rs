@@ -76,7 +76,7 @@ fn obstacle(catalog: &Catalog, item: &Item) -> Result<Option<String>, Fault> {
     };
     if !is_empty(catalog, bucket)? {
         let versions =
-            "its versions; if they stay, run `holdfast admin site resolve --versions` at the standby";
+            "its versions; if they stay, run `holdfast admin cluster site resolve --versions` at the standby";
         return Ok(Some(versions.to_owned()));
     }
     let snapshots = history::snapshots(&catalog.view, bucket)?;

@@ -24,7 +24,7 @@ use crate::users::validate::ensure;
 const MAX_STAMPS: usize = 100;
 pub(super) const CLASH: &str = "a site has its own of this name; delete one of the two";
 pub(super) const DIFFERS: &str =
-    "the sites disagree; make them equal, or run `holdfast admin site resolve --catalog`";
+    "the sites disagree; make them equal, or run `holdfast admin cluster site resolve --catalog`";
 
 pub(super) async fn call<R: Record>(channel: &Channel, request: CatalogRequest) -> Result<R, Error> {
     channel.call(SiteRequest::Catalog(request.encode())).await

@@ -80,7 +80,7 @@ pub(crate) fn check_not_fenced(
     Err(Error::refused(
         ErrorCode::InvalidBucketState,
         "This site is fenced, because the other site was promoted. Use that site, or ask an operator to run \
-         `holdfast admin site demote` here.",
+         `holdfast admin cluster site demote` here.",
     ))
 }
 
