@@ -18,8 +18,7 @@ use super::{catalog, completeness, control, local_settings, removals, windows};
 use crate::service::{AdminService, fault};
 
 const MAX_LAG_MS: u64 = 15 * 60_000;
-pub(super) const ONLY_THERE: &str =
-    "the standby has versions that the primary lacks; run `holdfast admin cluster site resolve --versions` there";
+pub(super) const ONLY_THERE: &str = "the standby has versions that the primary lacks; run `holdfast admin cluster site resolve --versions` there";
 /// The later change of a hold wins, even if it repeats the value.
 const CHANGED_HOLD: &str = ". If a legal hold was changed at the standby, set it again at the primary, on or off, with \
                             `aws s3api put-object-legal-hold --version-id`";

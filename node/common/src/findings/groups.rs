@@ -34,7 +34,7 @@ pub struct Group<'a> {
     pub causes: Vec<Line<'a>>,
     /// The most severe first, without their own remedies.
     pub consequences: Vec<Line<'a>>,
-    /// `None` for notes, and if the messages of the causes already give its command.
+    /// `None` for notes, and if the messages of the causes already state it.
     pub remedy: Option<&'a str>,
 }
 
@@ -110,6 +110,10 @@ fn lines<'a>(findings: &[Reported<'a>], text: impl Fn(&Reported<'a>) -> &'a str)
     lines
 }
 
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split([' ', ',', '.', ';']).filter(|word| !word.is_empty())
+}
+
 impl<'a> Reported<'a> {
     fn is_outage(&self) -> bool {
         Code::named(self.code).is_some_and(Code::is_outage)
@@ -134,10 +138,11 @@ impl<'a> Reported<'a> {
         }
     }
 
-    /// Whether the message has the command that the remedy names.
+    /// Whether the message has the command that the remedy names or, if it names none, all its words in order.
     fn states_remedy(&self) -> bool {
         let Some(command) = self.remedy.split('`').find(|part| part.starts_with("holdfast ")) else {
-            return false;
+            let mut stated = words(self.what);
+            return words(self.remedy).all(|word| stated.any(|other| other.eq_ignore_ascii_case(word)));
         };
         // The message has values for the placeholders, which are in upper case.
         let fixed = command.split(char::is_uppercase).next().unwrap_or(command);
@@ -278,6 +283,19 @@ mod tests {
             by_cause([found(Code::BudgetSpent, "", "one", what)])[0].remedy,
             None
         );
+    }
+
+    #[test]
+    fn a_remedy_that_repeats_the_message_is_left_out() {
+        let has_remedy = |what| {
+            by_cause([found(Code::PeerUnreachable, "a", "", what)])[0]
+                .remedy
+                .is_some()
+        };
+        assert!(!has_remedy(
+            "unreachable; check that it runs and that its peer port a:9100 is open"
+        ));
+        assert!(has_remedy("unreachable; check that it runs"));
     }
 
     #[test]

@@ -90,9 +90,10 @@ pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {
         Command::RevokeToken(revoke) => ("access", format!("revoked or used join token {}", revoke.id)),
         Command::ChangeSecrets(_) => ("access", "replaced, revoked or reloaded secrets".to_owned()),
         // The sites repeat the other changes by themselves, or a comparison reports their loss.
-        Command::ChangePair(change) if matches!(*change, PairChange::Set(_)) => {
-            ("access", "the site pair; check `admin cluster site status`".to_owned())
-        }
+        Command::ChangePair(change) if matches!(*change, PairChange::Set(_)) => (
+            "access",
+            "the site pair; check `admin cluster site status`".to_owned(),
+        ),
         Command::Mirror(mirror) => ("access", format!("site pair entry {:?}", mirror.name)),
         Command::LogOut(_) => ("access", "ended a console session".to_owned()),
         Command::ProposeSettings(_) | Command::ProposeDeclarations(_) => (

@@ -142,8 +142,7 @@ pub(crate) async fn until_rejoined(service: &AdminService) -> Result<(), Error> 
         let (_, mut items) = survey(service).await?;
         items.retain(|item| item.is_rejoining() && item.is_local);
         if items.is_empty() || Instant::now() >= deadline {
-            let why =
-                "it does not follow yet; see `holdfast admin cluster site status` at the primary, and repeat this";
+            let why = "it does not follow yet; see `holdfast admin cluster site status` at the primary, and repeat this";
             return refuse_any(&Vec::from_iter(items.iter().map(|item| problem(&item.name, why))));
         }
         sleep(LOOK_EVERY).await;
