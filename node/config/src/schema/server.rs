@@ -50,6 +50,9 @@ section! {
         body_memory: Option<u64> = key(Form::Size(16 << 20, 1 << 40)).local();
         /// Ask a second replica when the first is slower than usual. Adds at most 5 % to the GETs sent to backends.
         pub hedged_reads: bool = key(Form::Flag).default("true").local();
+        /// Speed up transfers to providers with parallel ranges, read-ahead, parallel uploads and hedged writes. These
+        /// use spare memory and at most 5 % of any budget, and pause while a budget is tight.
+        extra_requests: bool = key(Form::Flag).default("true").local();
         /// How long the node keeps serving after SIGTERM while `/health/ready` returns 503, so that load balancers
         /// can stop routing to it.
         pub shutdown_delay: Duration = key(ANY_TIME).default("0s").local();

@@ -14,6 +14,8 @@ pub struct NodeSettings {
     pub header_v2: bool,
     /// `server.iam_api`.
     pub iam_api: bool,
+    /// `server.extra_requests`.
+    pub extra_requests: bool,
     /// Whether the file sets `server.body_memory`.
     pub has_body_memory: bool,
     /// Whether the file sets `server.max_connections`.
@@ -47,6 +49,7 @@ impl NodeSettings {
         Self {
             header_v2: root.server.header_v2.value(),
             iam_api: root.server.iam_api.value(),
+            extra_requests: root.server.extra_requests.value(),
             has_body_memory: root.server.body_memory.is_given(),
             has_max_connections: root.server.max_connections.is_given(),
             has_cache_size: root.cache.max_size.is_given(),

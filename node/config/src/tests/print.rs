@@ -40,6 +40,7 @@ const PRINTED: &str = r#"server:
   max_header_bytes: 64KiB
   max_connections: 4096
   hedged_reads: true
+  extra_requests: true
   shutdown_delay: 1m30s
   drain_timeout: 20s
   presigned_v2: true

@@ -18,6 +18,7 @@ use raft_types::ids::BackendId;
 use raft_types::{BackendName, MillisUtc};
 
 use super::connections::ConnectionShares;
+use super::extra_requests::ExtraRequests;
 use super::health::doubts::Probe;
 use super::health::idle_check::IdleCheck;
 use super::health::provider_health::ProviderHealth;
@@ -232,6 +233,7 @@ pub struct Backends {
     pub(crate) capacity: ArcSwap<Capacity>,
     pub(crate) demands: DemandRegistry,
     pub(super) connections: ConnectionShares,
+    pub(super) extra_requests: ExtraRequests,
     /// The disks of silent nodes, and when this node learned of the silence.
     pub(super) silent_since: ArcSwap<BTreeMap<BackendId, Instant>>,
     pace: Arc<Pace>,

@@ -12,6 +12,7 @@
 mod attach;
 mod attached;
 mod connections;
+mod extra_requests;
 mod health;
 pub mod markers;
 mod memory_share;

@@ -18,6 +18,7 @@ use raft_types::records::{Counts, Limit, UsageRecord};
 use raft_types::{BackendId, BackendName, SessionId};
 use tokio::sync::Mutex as AsyncMutex;
 
+use super::extra_share::ExtraShare;
 use super::{BudgetLeft, ReportError};
 use crate::metadata::Metadata;
 
@@ -53,6 +54,7 @@ struct State {
     flushed_at: Option<Instant>,
     refused: Option<LastRefusal>,
     cached: Option<CachedUsage>,
+    extra: Option<ExtraShare>,
 }
 
 /// The last request that a budget did not cover.
@@ -201,6 +203,7 @@ impl Account {
             flushed_at: Some(raft_time::monotonic()),
             refused: None,
             cached: None,
+            extra: None,
         };
         Self {
             name,
@@ -283,6 +286,35 @@ impl Account {
     #[doc(hidden)]
     pub fn left_after(&self, cost: Counts) -> BudgetLeft {
         self.left_of(|limit| limit.used(&cost) > 0, cost)
+    }
+
+    /// What a request would leave of all budgets.
+    pub(crate) fn left_of_all_after(&self, cost: Counts) -> BudgetLeft {
+        self.left_of(|_| true, cost)
+    }
+
+    /// Debits `cost` from this node's share for extra requests, if that covers it. The request is charged as usual.
+    pub(crate) fn try_spend_extra(&self, cost: Counts) -> bool {
+        let settings = self.settings();
+        if settings.budgets.is_empty() {
+            return true;
+        }
+        let Some(Ok(nodes)) = self
+            .metadata
+            .get()
+            .map(|metadata| queries::nodes(&metadata.local()))
+        else {
+            return false;
+        };
+        let now = self.now_ms();
+        let usage = self.cached_usage(&settings, now);
+        let mut state = self.state.lock();
+        state.extra.take_if(|share| !share.is_for(&usage.period));
+        let share = state
+            .extra
+            .get_or_insert_with(|| ExtraShare::new(usage.period, now, usage.committed));
+        let limits = settings.budgets.iter().map(|budget| budget.limit);
+        share.try_spend(limits, nodes.len(), cost, now)
     }
 
     fn left_of(&self, applies: impl Fn(&Limit) -> bool, cost: Counts) -> BudgetLeft {

@@ -8,7 +8,7 @@ use raft_types::records::{Counts, Limit};
 const LAST_QUARTER: f64 = 0.25;
 
 /// Usage may lead the calendar by a day. Otherwise the first request of a month would be ahead of it.
-const LEAD_MS: u64 = 86_400_000;
+pub(super) const LEAD_MS: u64 = 86_400_000;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]

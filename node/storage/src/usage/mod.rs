@@ -6,6 +6,7 @@
 mod account;
 mod activity;
 mod clients;
+mod extra_share;
 mod left;
 #[cfg(test)]
 mod tests;

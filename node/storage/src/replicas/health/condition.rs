@@ -174,7 +174,7 @@ impl Backends {
         }
     }
 
-    fn is_provider(&self, attached: &AttachedBackend) -> bool {
+    pub(crate) fn is_provider(&self, attached: &AttachedBackend) -> bool {
         self.policy()
             .providers()
             .any(|name| *name == **attached.backend.name())

@@ -1,0 +1,128 @@
+//! The one rule for requests that only buy time: parallel ranges, read-ahead, cut bodies and hedged puts (ADR 77).
+//!
+//! Such a request goes only to a provider, only while none of its budgets is tight, and only within a small share of
+//! each budget. Its memory is spare body memory, which the caller takes without waiting. A refusal is never an error:
+//! the caller continues with one request at a time.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use raft_types::BackendId;
+use raft_types::records::{Counts, Resource};
+
+use super::Backends;
+use crate::usage::Account;
+
+const MIB: u64 = 1 << 20;
+
+/// The sizes in which transfers to providers are divided, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ExtraSizes {
+    /// One of the parallel ranges of a long read.
+    pub(crate) range: u64,
+    /// One block that is read ahead of successive range requests.
+    pub(crate) read_ahead_block: u64,
+    /// A longer body is cut into blobs that are sent in parallel.
+    pub(crate) cut_above: u64,
+    /// The longest body that is cut. Clients nearly always send longer ones in parts.
+    pub(crate) cut_up_to: u64,
+    /// The longest blob of a cut body.
+    pub(crate) cut_blob: u64,
+}
+
+impl Default for ExtraSizes {
+    fn default() -> Self {
+        Self {
+            range: 4 * MIB,
+            read_ahead_block: MIB,
+            cut_above: 16 * MIB,
+            cut_up_to: 128 * MIB,
+            cut_blob: 8 * MIB,
+        }
+    }
+}
+
+/// This node's settings for extra requests.
+#[derive(Debug, Default)]
+pub(crate) struct ExtraRequests {
+    is_off: AtomicBool,
+    sizes: Mutex<ExtraSizes>,
+}
+
+impl ExtraRequests {
+    pub(crate) fn sizes(&self) -> ExtraSizes {
+        *self.sizes.lock()
+    }
+
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) fn set_sizes(&self, sizes: ExtraSizes) {
+        *self.sizes.lock() = sizes;
+    }
+}
+
+impl Backends {
+    pub(crate) fn extra_requests(&self) -> &ExtraRequests {
+        &self.extra_requests
+    }
+
+    /// Applies `server.extra_requests`.
+    #[doc(hidden)]
+    pub fn set_extra_requests(&self, is_on: bool) {
+        self.extra_requests.is_off.store(!is_on, Ordering::Relaxed);
+    }
+
+    /// Lets small objects take the paths of large ones. `unit` replaces one MiB in the default sizes.
+    #[cfg(any(test, feature = "testing"))]
+    #[doc(hidden)]
+    pub fn scale_extra_sizes(&self, unit: u64) {
+        let default = ExtraSizes::default();
+        let scaled = |size: u64| size / MIB * unit;
+        self.extra_requests.set_sizes(ExtraSizes {
+            range: scaled(default.range),
+            read_ahead_block: scaled(default.read_ahead_block),
+            cut_above: scaled(default.cut_above),
+            cut_up_to: scaled(default.cut_up_to),
+            cut_blob: scaled(default.cut_blob),
+        });
+    }
+
+    /// Whether the backend may get extra requests at all. Spends nothing.
+    pub(crate) fn allows_extra(&self, id: BackendId) -> bool {
+        self.account_for_extra(id, Counts::default()).is_some()
+    }
+
+    /// Whether one extra request may be sent now. If so, `cost` is debited from the share of each budget.
+    pub(crate) fn admit_extra(&self, id: BackendId, cost: Counts) -> bool {
+        self.account_for_extra(id, cost)
+            .is_some_and(|account| account.try_spend_extra(cost))
+    }
+
+    /// Whether a body may be cut into several blobs. That multiplies the requests for the whole life of the object,
+    /// which no share of one month's budget could bound.
+    pub(crate) fn allows_cutting(&self, id: BackendId) -> bool {
+        let Some(account) = self.account_for_extra(id, Counts::default()) else {
+            return false;
+        };
+        let settings = account.settings();
+        let is_limited = |resource| {
+            settings
+                .budgets
+                .iter()
+                .any(|budget| budget.limit.covers(resource))
+        };
+        !Resource::REQUESTS.into_iter().any(is_limited)
+    }
+
+    /// The backend's account, if the setting is on, it is a provider, and `cost` would leave no budget tight.
+    fn account_for_extra(&self, id: BackendId, cost: Counts) -> Option<Arc<Account>> {
+        if self.extra_requests.is_off.load(Ordering::Relaxed) {
+            return None;
+        }
+        let attached = self.get(id).filter(|attached| self.is_provider(attached))?;
+        let account = self.usage().account(attached.backend.name());
+        let left = account.left_of_all_after(cost);
+        let is_tight = left.is_ahead || left.is_in_last_quarter();
+        (!is_tight).then_some(account)
+    }
+}
