@@ -98,14 +98,26 @@ fn budgets(section: &BackendKeys, findings: &mut Diagnostics) -> Vec<Budget> {
                 "must be unique, at most 64 bytes long, and not requests, egress or ingress",
             ),
             Some(resources) => budgets.push(budget(name, &resources, *class.limit)),
-            None => findings.problem(
-                class.operations.path(),
-                "is required, because the provider has no class of this name",
-            ),
+            None => findings.problem(class.operations.path(), unknown_class(name, classes)),
         }
     }
     budgets.retain(|budget| budget.limit.max > 0);
     budgets
+}
+
+/// The error for a request limit that has no `operations`, and is not named after one of the provider's `classes`.
+fn unknown_class(name: &str, classes: [&[Resource]; 3]) -> String {
+    let valid: Vec<&str> = CLASSES
+        .into_iter()
+        .zip(classes)
+        .filter(|(_, requests)| !requests.is_empty())
+        .map(|(class, _)| class)
+        .collect();
+    format!(
+        "{name:?} is not a request class of this provider, which has {}. Use one of those names, or list the \
+         operations that this limit counts",
+        valid.join(", ")
+    )
 }
 
 fn operations(key: &Entry<Option<Vec<String>>>, findings: &mut Diagnostics) -> Option<Vec<Resource>> {

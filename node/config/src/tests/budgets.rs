@@ -57,6 +57,20 @@ fn mistakes_are_reported_at_their_keys() {
 }
 
 #[test]
+fn unknown_request_class_lists_the_valid_ones() {
+    for (provider, name, valid) in [
+        ("b2", "clas_a", "class_a, class_b, class_c"),
+        ("r2", "class_c", "class_a, class_b"),
+        ("oci", "class_b", "class_a"),
+    ] {
+        let keys = format!("provider: {provider}, request_limits: [{{name: {name}, limit: 1}}]");
+        let expected = format!("\"{name}\" is not a request class of this provider, which has {valid}.");
+        let found = problems(&backend(&keys));
+        assert!(found.len() == 1 && found[0].contains(&expected), "{found:?}");
+    }
+}
+
+#[test]
 fn settings_that_the_first_release_stored_need_no_new_feature() {
     let document = "server: {max_concurrent_requests: 0}\nrate_limit: {enabled: false}\nrebalance: {enabled: false}\n\
                     circuit_breaker: {degraded_reads: false}\nintegrity: {enabled: false, scrubber_interval: 0s}\n\
