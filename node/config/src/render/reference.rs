@@ -1,4 +1,4 @@
-//! Generates the configuration reference page from the schema.
+//! Generates the configuration reference page, and the table of keys without effect, from the schema.
 
 use std::fmt::Write;
 
@@ -33,8 +33,8 @@ redacted.
 - Limits: 4 MiB per file, 32 levels of nesting, and 16 MiB after aliases are expanded, counting each key and value as its
   text, its path and 32 bytes. Aliases can be expanded at most 100 times per YAML element in the file.
 
-Some keys belong to features that are not implemented yet. Setting one is an error (**not built**) if ignoring it could
-cost data, money or protection, and a warning (**no effect**) if it costs only speed, convenience or visibility.
+A file from s3-orchestrator or s3-iam-proxy can have keys that this page does not list. They are
+[keys without effect](predecessors.md#keys-without-effect).
 
 *Scope*: **node** keys apply to the node that reads the file; **cluster** keys are the same on every node.
 **Connection** keys are cluster keys with `cluster.settings_file`, and node keys without it. Keys
@@ -50,32 +50,51 @@ pub fn reference_page() -> String {
     table(
         "Top level",
         "",
-        ROOT.iter().filter(|key| !is_section(key)),
+        effective(ROOT).filter(|key| !is_section(key)),
         &mut page,
     );
-    for key in ROOT.iter().filter(is_section) {
+    for key in effective(ROOT).filter(is_section) {
         section(key, key.name, &mut page);
     }
     page
 }
 
-fn section(key: &'static Key, path: &str, page: &mut String) {
-    let prefix = match key.form {
+/// The keys that the page lists. The others are in `docs/reference/predecessors.md`.
+fn effective(keys: &'static [Key]) -> impl Iterator<Item = &'static Key> {
+    keys.iter().filter(|key| has_effect(key))
+}
+
+/// Whether the key, or any key in its section, configures something.
+fn has_effect(key: &Key) -> bool {
+    let children = key.children();
+    !is_unsupported(key) && (children.is_empty() || children.iter().any(has_effect))
+}
+
+fn is_unsupported(key: &Key) -> bool {
+    matches!(
+        key.standing,
+        KeySupport::NoEffect(_) | KeySupport::NotBuilt { .. }
+    )
+}
+
+/// The path of a section as it precedes its keys: `server`, or `buckets[]` for a list.
+fn section_prefix(key: &Key, path: &str) -> String {
+    match key.form {
         Form::Sections(_) => format!("{path}[]"),
         _ => path.to_owned(),
-    };
+    }
+}
+
+fn section(key: &'static Key, path: &str, page: &mut String) {
+    let prefix = section_prefix(key, path);
     let inline = |child: &&Key| matches!(child.form, Form::Section(_) | Form::Sections(_));
     table(
         &format!("`{prefix}`"),
         key.doc,
-        key.children().iter().filter(|child| !inline(child)),
+        effective(key.children()).filter(|child| !inline(child)),
         page,
     );
-    if let KeySupport::NoEffect(why) = key.standing {
-        // Directly below the heading's sentence, so that no table is read without it.
-        let _ = writeln!(page, "\n**No effect**: {why}.");
-    }
-    for child in key.children().iter().filter(inline) {
+    for child in effective(key.children()).filter(inline) {
         section(child, &format!("{prefix}.{}", child.name), page);
     }
 }
@@ -178,6 +197,7 @@ fn standing(standing: KeySupport) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
     use std::path::Path;
 
     use super::*;
@@ -192,6 +212,50 @@ mod tests {
         assert!(
             stored == reference_page(),
             "docs/reference/configuration.md differs from the schema; regenerate it with UPDATE_REFERENCE=1"
+        );
+    }
+
+    /// Collects by path the unsupported keys, and all keys in unsupported sections.
+    fn collect_unsupported(
+        keys: &'static [Key],
+        prefix: &str,
+        in_unsupported: bool,
+        found: &mut BTreeMap<String, &'static Key>,
+    ) {
+        for key in keys {
+            let path = format!("{prefix}{}", key.name);
+            let unsupported = in_unsupported || is_unsupported(key);
+            let inner_prefix = format!("{}.", section_prefix(key, &path));
+            collect_unsupported(key.children(), &inner_prefix, unsupported, found);
+            if unsupported {
+                found.insert(path, key);
+            }
+        }
+    }
+
+    #[test]
+    fn reference_page_of_predecessors_lists_keys_without_effect() {
+        // The generated table ends the page.
+        const HEADER: &str = "| key | type | description |\n|---|---|---|\n";
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/predecessors.md");
+        let stored = std::fs::read_to_string(&path).unwrap();
+        let (handwritten, _) = stored.split_once(HEADER).unwrap();
+
+        let mut keys = BTreeMap::new();
+        collect_unsupported(ROOT, "", false, &mut keys);
+        let mut expected = format!("{handwritten}{HEADER}");
+        for (name, key) in keys {
+            let description = format!("{}{}", key.doc, standing(key.standing));
+            let _ = writeln!(expected, "| `{name}` | {} | {description} |", form(key.form));
+        }
+
+        if std::env::var_os("UPDATE_REFERENCE").is_some() {
+            std::fs::write(&path, expected).unwrap();
+            return;
+        }
+        assert!(
+            stored == expected,
+            "docs/reference/predecessors.md differs from the schema; regenerate it with UPDATE_REFERENCE=1"
         );
     }
 }
