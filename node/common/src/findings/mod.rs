@@ -77,18 +77,22 @@ mod tests {
 
     #[test]
     fn reference_page_lists_every_code() {
-        const RULE: &str = "|---|---|---|---|---|\n";
+        // Each code is a heading, so that links can point to it. They follow this sentence, and end the page.
+        const MARKER: &str = "from `raft/types/src/status_code.rs`.\n";
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/status.md");
         let page = fs::read_to_string(path).unwrap();
-        let (introduction, _) = page.split_once(RULE).unwrap();
-        let mut expected = format!("{introduction}{RULE}");
+        let (introduction, _) = page.split_once(MARKER).unwrap();
+        let mut expected = format!("{introduction}{MARKER}");
         for code in Code::ALL {
+            let delay = match code.delay().as_secs() {
+                0 => String::new(),
+                seconds => format!(", after {seconds} s"),
+            };
             expected += &format!(
-                "| `{}` | {} | {} s | {} | {} |\n",
+                "\n### `{}`\n\n{} (*{}{delay}*)\n\nRemedy: {}\n",
                 code.name(),
-                code.severity().name(),
-                code.delay().as_secs(),
                 code.meaning(),
+                code.severity().name(),
                 code.remedy()
             );
         }
