@@ -183,7 +183,7 @@ section! {
         /// Number of blobs that repair plans per batch.
         batch_size: usize = key(Form::Count(1, 10_000)).default("50").live();
         /// Number of replicas that repair creates concurrently. From 5, it applies to each node disk, where eight small
-        /// replicas count as one.
+        /// replicas count as one. With the default, small replicas at providers may exceed it.
         concurrency: usize = key(Form::Count(1, 256)).default("5").live();
         /// How long a backend can be unavailable before its replicas are re-created elsewhere.
         unhealthy_threshold: Duration = key(POSITIVE_TIME).default("10m").live();
