@@ -5,7 +5,9 @@ use std::time::Duration;
 use super::cluster::THREE_NODES;
 use super::history::History;
 use super::sim;
-use super::timed::{TIMED, seed_for_all_tasks, seed_for_init_layout, seed_for_pair, seed_for_rehearsals};
+use super::timed::{
+    TIMED, seed_for_all_tasks, seed_for_init_layout, seed_for_pair, seed_for_providers, seed_for_rehearsals,
+};
 use super::world::{OWNER, SECRET, World};
 
 fn check_replay(history: History) {
@@ -61,6 +63,15 @@ fn slow_timed_history_on_three_nodes() {
         snapshot_built,
     ] {
         assert!(report.reached.contains(name), "{name}: {:?}", report.reached);
+    }
+}
+
+#[test]
+fn slow_extra_requests_keep_the_promises() {
+    let steps = "transfer_in_parallel write_past_stragglers kill_node transfer_in_parallel";
+    let report = History::parse(seed_for_providers(), steps).simulate();
+    for step in steps.split(' ') {
+        assert!(report.reached.contains(&format!("action {step}")), "{step}");
     }
 }
 

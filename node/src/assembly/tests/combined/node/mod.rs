@@ -26,6 +26,8 @@ use super::link::Link;
 use super::sim::{self, Host};
 use crate::assembly::{NodeAssembly, RunningNode};
 
+/// Stands for one MiB in the sizes of extra requests, so that small objects take the parallel paths of large ones.
+pub(super) const SIMULATED_MIB: u64 = 64 << 10;
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(10);
 
@@ -103,6 +105,11 @@ async fn assemble(config: Config, schedule: Schedule) -> Started {
         observer: Arc::new(Unobserved),
     };
     let started = Box::pin(assembly.start_with(config, schedule)).await;
+    if let Ok((_, running)) = &started
+        && is_timed()
+    {
+        running.backends.scale_extra_sizes(SIMULATED_MIB);
+    }
     started.map_err(|error| node_server::lifecycle::chain(&*error))
 }
 

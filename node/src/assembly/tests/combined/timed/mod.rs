@@ -8,6 +8,7 @@ mod churn;
 mod corruption;
 mod digests;
 pub(super) mod disks;
+mod distance;
 mod excuses;
 mod failpoints;
 mod faults;
@@ -106,6 +107,8 @@ pub(super) const NOISY_ACTIONS: &[Action] = actions! {
     3 faults::lose_replies,
     5 faults::make_backend_flaky,
     5 corruption::corrupt_replica,
+    4 distance::transfer_in_parallel,
+    2 distance::write_past_stragglers,
 };
 
 /// Further actions of the noisy worlds with a second site.
@@ -147,6 +150,7 @@ pub(super) const REACHABLE: &[&str] = &[
     "replica damaged",
     "provider's response lost",
     "provider's body cut",
+    "provider's upload cut",
     "kill at a failpoint",
     // Before and after the commit of a PUT, and inside repair and garbage collection.
     "kill at cp_p4",
@@ -236,6 +240,18 @@ pub(super) fn seed_for_init_layout() -> u64 {
             && !noise.has_large_bodies
             && noise.latency.link > 0
             && noise.log_entries == worlds::SHORTEST_LOG
+    };
+    (TIMED + NOISY..2 * TIMED + NOISY).find(fits).unwrap()
+}
+
+/// The first noisy seed with three nodes that store only at two providers, uncompressed.
+pub(super) fn seed_for_providers() -> u64 {
+    let fits = |seed: &u64| {
+        let shape = shape_of(*seed);
+        (shape.nodes, shape.disks, shape.providers) == (3, 0, 2)
+            && !shape.is_tight
+            && !shape.compresses
+            && !shape.has_second_site
     };
     (TIMED + NOISY..2 * TIMED + NOISY).find(fits).unwrap()
 }

@@ -20,11 +20,13 @@ use hyper_util::rt::TokioIo;
 use node_crypto::Crc64Nvme;
 use parking_lot::Mutex;
 
-use super::super::node::elements;
+use super::super::node::{SIMULATED_MIB, elements};
 use super::super::sim::{self, Host};
 use super::time::timestamp;
 
 pub(super) const BUCKET: &str = "store";
+/// The delay of a late response.
+pub(super) const LATENESS: Duration = Duration::from_millis(300);
 const CHECKSUM: &str = "x-amz-checksum-crc64nvme";
 
 type Reply = Response<Bytes>;
@@ -47,6 +49,10 @@ pub(super) struct Account {
     pub(super) delay: Duration,
     /// The percentage of requests that are refused, applied without a response, or cut in mid-body.
     pub(super) failure_percent: u8,
+    /// The percentage of responses that are delayed by [`LATENESS`].
+    pub(super) late_percent: u8,
+    pub(super) late_responses: u64,
+    pub(super) ranged_gets: u64,
     pub(super) requests: u64,
     egress_by_month: BTreeMap<String, u64>,
 }
@@ -81,7 +87,13 @@ async fn handle(
     account: Arc<Mutex<Account>>,
     latency: Duration,
 ) -> io::Result<Response<Body>> {
-    let (head, body) = request.into_parts();
+    let (head, mut body) = request.into_parts();
+    let is_long = hyper::body::Body::size_hint(&body).lower() > 2 * SIMULATED_MIB;
+    if is_long && sim::chance(account.lock().failure_percent) {
+        body.frame().await;
+        sim::reach("provider's upload cut");
+        return Err(io::ErrorKind::ConnectionReset.into());
+    }
     let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
     let delay = account.lock().delay;
     tokio::time::sleep(latency + delay + sim::link_delay()).await;
@@ -92,6 +104,10 @@ async fn handle(
     } else {
         account.lock().respond(&head, body)
     };
+    if sim::chance(account.lock().late_percent) {
+        account.lock().late_responses += 1;
+        tokio::time::sleep(LATENESS).await;
+    }
     // hyper caches its date per thread, so it could be that of a node with a wrong clock.
     let date = timestamp(sim::now())
         .strftime("%a, %d %b %Y %H:%M:%S GMT")
@@ -193,6 +209,7 @@ impl Account {
             *egress += size as u64;
             return reply(200, body.clone());
         };
+        self.ranged_gets += 1;
         let (first, last) = range.trim_start_matches("bytes=").split_once('-').unwrap();
         let first: usize = first.parse().unwrap();
         if first >= size {

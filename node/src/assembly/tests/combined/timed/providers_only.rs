@@ -12,13 +12,13 @@ use super::TIMED;
 use super::provider::{BUCKET, Provider};
 
 /// Long enough for a backup, a collection and a finding.
-const SETTLING_TIME: Duration = Duration::from_secs(100);
+pub(super) const SETTLING_TIME: Duration = Duration::from_secs(100);
 const PROVIDERS: [&str; 2] = ["east", "west"];
 const DISKS: [&str; 2] = ["disk1", "disk2"];
 const BODY: &[u8] = &[7; 100_000];
 
 /// One node with two disks. The bucket `data` has the key `old`.
-fn start() -> (World, [Provider; 2]) {
+pub(super) fn start() -> (World, [Provider; 2]) {
     let mut world = World::unstarted(TIMED);
     let providers = PROVIDERS.map(|name| Provider::start(name, Duration::from_millis(2)));
     for (name, provider) in PROVIDERS.into_iter().zip(&providers) {
@@ -41,7 +41,7 @@ fn start() -> (World, [Provider; 2]) {
     (world, providers)
 }
 
-fn lose_machines(world: &mut World) {
+pub(super) fn lose_machines(world: &mut World) {
     world.node.take().unwrap().crash();
     world.lose_metadata();
     for disk in DISKS {

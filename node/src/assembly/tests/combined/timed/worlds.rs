@@ -50,7 +50,7 @@ pub(super) struct Shape {
     /// Whether that site is paired with the whole cluster, instead of one bucket.
     pub(super) has_site_pair: bool,
     pub(super) encrypts: bool,
-    compresses: bool,
+    pub(super) compresses: bool,
     pub(super) packs: bool,
     pub(super) noise: Option<Noise>,
 }
@@ -205,7 +205,7 @@ impl Store {
     }
 }
 
-fn blob_of(key: &str) -> Option<BlobId> {
+pub(super) fn blob_of(key: &str) -> Option<BlobId> {
     key.rsplit('/').next()?.split_once('-')?.0.parse().ok()
 }
 
