@@ -70,6 +70,15 @@ impl RealServer {
         Self::start_in(ServerKind::Minio, parent)
     }
 
+    /// Like [`minio_in`](Self::minio_in), but without a bucket. It closes a connection that has been idle for
+    /// `idle_timeout`, instead of 30 seconds.
+    pub fn empty_minio_in(parent: &Path, idle_timeout: Duration) -> Option<Self> {
+        find_or_skip(TESTS, "curl")?;
+        let timeout = format!("{}s", idle_timeout.as_secs());
+        let arguments = ["--idle-timeout", &timeout, "--read-header-timeout", &timeout];
+        Some(Self::minio(&find_or_skip(TESTS, "minio")?, parent, &arguments))
+    }
+
     /// Like [`start`](Self::start) for SeaweedFS, which delays writes during its first 15 seconds.
     pub fn seaweedfs() -> Option<Self> {
         find_or_skip(TESTS, "curl")?;
@@ -125,7 +134,7 @@ impl RealServer {
             return Some(Self::garage(&find_or_skip(TESTS, "garage")?));
         }
         find_or_skip(TESTS, "curl")?;
-        let server = Self::minio(&find_or_skip(TESTS, "minio")?, parent);
+        let server = Self::minio(&find_or_skip(TESTS, "minio")?, parent, &[]);
         let has_lock = matches!(kind, ServerKind::MinioObjectLock | ServerKind::MinioRetention);
         let lock = format!("x-amz-bucket-object-lock-enabled: {has_lock}");
         server.run(
@@ -162,12 +171,13 @@ impl RealServer {
         self.configure_bucket("versioning", VERSIONING);
     }
 
-    fn minio(program: &Path, parent: &Path) -> Self {
+    fn minio(program: &Path, parent: &Path, arguments: &[&str]) -> Self {
         let folder = TempDir::new_in(parent).expect("a folder");
         let [address] = free_addresses::<1>();
         let mut serve = isolated(program, folder.path());
         serve
             .args(["server", "data", "--quiet", "--address", &address.to_string()])
+            .args(arguments)
             .envs([
                 ("MINIO_ROOT_USER", Self::ACCESS_KEY),
                 ("MINIO_ROOT_PASSWORD", Self::SECRET_KEY),
