@@ -2,6 +2,9 @@
 //!
 //! Blobs are not retried here: a failed put needs a new attempt key, and a failed get has other replicas. The writes
 //! of one system object, including retries, are a second apart.
+//!
+//! A request other than a put is repeated at once if it raced with the close of an idle connection. The meter is below
+//! this layer, so both are charged.
 
 mod key_spacing;
 
@@ -103,6 +106,15 @@ impl<B: Backend> Backoff<B> {
         result
     }
 
+    /// Sends a request, and again if the provider was closing its connection. The key of a put may be used up.
+    async fn repeated<'a, T>(&self, operation: Operation, request: impl Fn() -> Reply<'a, T>) -> Result<T> {
+        match self.paced(operation, request()).await {
+            Err(error) if error.is_idle_close() && operation != Operation::Put => {}
+            result => return result,
+        }
+        self.paced(operation, request()).await
+    }
+
     async fn retried<'a, T>(
         &self,
         operation: Operation,
@@ -114,7 +126,7 @@ impl<B: Backend> Backoff<B> {
         } else {
             RETRIES
         };
-        let mut result = self.paced(operation, request()).await;
+        let mut result = self.repeated(operation, &request).await;
         for failures in 0..retries {
             let earlier = match result {
                 Err(error) if error.is_transient() && error.retry_after() <= Some(LONGEST_WAIT) => error,
@@ -163,11 +175,11 @@ impl<B: Backend> Backend for Backoff<B> {
     }
 
     fn delete<'a>(&'a self, targets: &'a [Target]) -> Reply<'a, Vec<Result<()>>> {
-        Box::pin(self.paced(Operation::Delete, self.inner.delete(targets)))
+        Box::pin(self.repeated(Operation::Delete, || self.inner.delete(targets)))
     }
 
     fn list<'a>(&'a self, request: &'a ListRequest) -> Reply<'a, Page> {
-        Box::pin(self.paced(Operation::List, self.inner.list(request)))
+        Box::pin(self.repeated(Operation::List, || self.inner.list(request)))
     }
 
     fn probe(&self) -> Reply<'_, Option<Findings>> {

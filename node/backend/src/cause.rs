@@ -24,3 +24,15 @@ pub(crate) struct Stalled(pub(crate) Duration);
     "too many requests are queued for this backend on this node; raise its max_connections, or run fewer transfers"
 )]
 pub(crate) struct Queued;
+
+/// The cause of a request that was sent while the provider was closing its idle connection.
+#[derive(Debug, thiserror::Error)]
+#[error("the provider closed an idle connection")]
+pub struct IdleClose(#[source] Box<dyn std::error::Error + Send + Sync>);
+
+impl IdleClose {
+    /// Wraps the error of the connection.
+    pub fn new(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+        Self(cause.into())
+    }
+}

@@ -9,7 +9,7 @@ use std::time::Duration;
 use raft_types::BackendName;
 
 use crate::body::BodyError;
-use crate::cause::{Queued, Refusal, Stalled};
+use crate::cause::{IdleClose, Queued, Refusal, Stalled};
 use crate::key::BackendKey;
 
 /// The result of a backend call.
@@ -216,11 +216,21 @@ impl Error {
         self.source().is_some_and(|cause| cause.is::<Queued>())
     }
 
-    /// Whether a circuit breaker must not count this: it is from the local queue, or another request reports the same
-    /// broken connection.
+    /// Whether the request raced with the provider's close of an idle connection, which says nothing about the
+    /// provider. It may have taken effect.
+    #[doc(hidden)]
+    pub fn is_idle_close(&self) -> bool {
+        let mut causes = std::iter::successors(self.source(), |&cause| cause.source());
+        matches!(self.0.kind, ErrorKind::Unavailable) && causes.any(|cause| cause.is::<IdleClose>())
+    }
+
+    /// Whether a circuit breaker must not count this: it is from the local queue or an idle connection, or another
+    /// request reports the same broken connection.
     #[doc(hidden)]
     pub fn is_exempt_from_breaker(&self) -> bool {
-        self.is_from_local_queue() || self.source().is_some_and(|cause| cause.is::<BrokenBatch>())
+        self.is_from_local_queue()
+            || self.is_idle_close()
+            || self.source().is_some_and(|cause| cause.is::<BrokenBatch>())
     }
 
     /// Whether the same request is worth repeating at once. A timeout is not: the caller has waited long enough.

@@ -67,6 +67,8 @@ pub mod meter;
 pub mod observe;
 pub mod plain;
 pub mod port;
+#[doc(hidden)]
+pub mod request_clock;
 pub mod s3;
 mod shared_md5;
 pub mod space;
@@ -75,6 +77,8 @@ pub mod timeout;
 pub use body::{Body, BodyError, BodyWriter};
 pub use budget::{BodyMemory, Taken};
 pub use capabilities::Capabilities;
+#[doc(hidden)]
+pub use cause::IdleClose;
 pub use download::{ByteRange, Download, ReadBody};
 pub use error::{Class, Error, ErrorKind, Operation, Result};
 pub use findings::Findings;

@@ -16,7 +16,7 @@ use raft_types::BackendName;
 use crate::body::Body;
 use crate::capabilities::Capabilities;
 use crate::download::{ByteStream, Download};
-use crate::error::{Class, ErrorKind, Operation, Result};
+use crate::error::{Class, Error, ErrorKind, Operation, Result};
 use crate::findings::Findings;
 use crate::key::{BackendKey, KeyPrefix};
 use crate::listing::{ListRequest, Page, Target};
@@ -39,9 +39,10 @@ pub struct MetricNames {
 
 /// Measures the requests to `inner`.
 ///
-/// The status of a request is `success`, `error`, or `cancelled` if it was dropped before it finished. The reason of a
-/// failure is the [label](ErrorKind::label) of its error. A get finishes when its body ends. Each failed key in a batch
-/// delete counts as a separate failed request, so that it appears in the metrics.
+/// The status of a request is `success`, `error`, or `cancelled` if it was dropped before it finished or met the close
+/// of an idle connection. The reason of a failure is the [label](ErrorKind::label) of its error. A get finishes when
+/// its body ends. Each failed key in a batch delete counts as a separate failed request, so that it appears in the
+/// metrics.
 #[derive(Debug)]
 pub struct Observe<B> {
     inner: B,
@@ -109,7 +110,7 @@ impl<B: Backend> Observe<B> {
         reply: Reply<'_, T>,
     ) -> (Running, Result<T>) {
         timer.set_running(true);
-        let running = Running {
+        let mut running = Running {
             meters: Arc::clone(&self.meters),
             operation,
             finished: false,
@@ -125,6 +126,10 @@ impl<B: Backend> Observe<B> {
         let answer = reply.instrument(running.span.clone()).await;
         running.timer.set_running(false);
         self.meters.took(operation, started);
+        if answer.as_ref().is_err_and(Error::is_idle_close) {
+            running.finished = true;
+            self.meters.cancelled(operation);
+        }
         (running, answer)
     }
 

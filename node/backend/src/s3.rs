@@ -20,6 +20,7 @@ mod failure;
 mod list;
 mod options;
 mod plain;
+mod pool;
 mod probe;
 mod provider_class;
 mod read;
@@ -171,6 +172,15 @@ impl S3Backend {
     #[must_use]
     pub fn with_meter(mut self, meter: Option<Arc<dyn Meter>>) -> Self {
         self.tab.meter = meter;
+        self
+    }
+
+    /// Keeps idle connections for longer than some providers do. The caller must repeat a request whose error
+    /// [`is_idle_close`](Error::is_idle_close).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keeping_connections(self) -> Self {
+        self.connector.pool.keep_connections();
         self
     }
 

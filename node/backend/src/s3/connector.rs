@@ -26,15 +26,18 @@ use tower::util::MapResponse;
 
 use super::clock;
 use super::early_response::{EARLY_SUCCESS, ReadAfterReset, WatchedBody, was_cut_off};
+use super::pool::Pool;
 use super::resolver::Resolver;
 use crate::capabilities::ClockReading;
 use crate::https::{self, Trust};
 
 /// Allows for two lost SYNs. After that, another backend is more likely to succeed.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Shorter than the 20 s after which Amazon S3 closes idle connections, because a request that races with the close is
-/// lost.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// TCP probes a silent connection after this time. That is not billed, and keeps the connection known to a NAT.
+const KEEPALIVE: Duration = Duration::from_secs(15);
+/// The time between unanswered probes. A connection that a NAT has dropped then leaves the pool at the user timeout,
+/// and not after the system's 75 s.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of idle connections. Each holds a file descriptor and its buffers.
 const MAX_IDLE: usize = 128;
 /// Buffer size per connection and direction: four chunks of the default size per system call.
@@ -46,12 +49,13 @@ pub(super) const MAX_DOCUMENT: usize = 16 << 20;
 const MAX_HEADERS: usize = 1100;
 
 type Stream = MaybeHttpsStream<TokioIo<TcpStream>>;
-type Dialer = MapResponse<HttpsConnector<TcpConnector<Resolver>>, fn(Stream) -> ReadAfterReset<Stream>>;
+pub(super) type Dialer =
+    MapResponse<HttpsConnector<TcpConnector<Resolver>>, fn(Stream) -> ReadAfterReset<Stream>>;
 
 /// Sends signed requests. Clones share the connection pool.
 #[derive(Debug, Clone)]
 pub(super) struct Connector {
-    pool: Client<Dialer, SdkBody>,
+    pub(super) pool: Arc<Pool>,
     /// Overrides the scheme of each request.
     scheme: Option<Scheme>,
     /// The latest reading of the provider's clock.
@@ -75,7 +79,8 @@ impl Connector {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        tcp.set_keepalive(Some(IDLE_TIMEOUT));
+        tcp.set_keepalive(Some(KEEPALIVE));
+        tcp.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
         // The connection of a put that was given up would else wait for ever to be rid of its buffer.
         tcp.set_tcp_user_timeout(Some(timeout.max(CONNECT_TIMEOUT)));
         let schemes = HttpsConnectorBuilder::new().with_tls_config(https::tls_config(roots)?);
@@ -85,15 +90,14 @@ impl Connector {
             schemes.https_or_http()
         };
         let dialer = Dialer::new(schemes.enable_http1().wrap_connector(tcp), ReadAfterReset::new);
-        let pool = Client::builder(TokioExecutor::new())
+        let mut builder = Client::builder(TokioExecutor::new());
+        builder
             .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(MAX_IDLE)
             .http1_max_buf_size(MAX_BUFFER)
-            .http1_max_headers(MAX_HEADERS)
-            .build(dialer);
+            .http1_max_headers(MAX_HEADERS);
         Ok(Self {
-            pool,
+            pool: Arc::new(Pool::new(builder, dialer)),
             scheme,
             clock: Arc::default(),
         })
@@ -108,18 +112,20 @@ impl Connector {
         if let Some(Ok(context)) = raft_trace::traceparent().map(TryInto::try_into) {
             request.headers_mut().insert(raft_trace::TRACEPARENT, context);
         }
-        let upload = (request.method() == Method::PUT).then(|| capture_connection(&mut request));
+        let connection = capture_connection(&mut request);
+        let is_upload = request.method() == Method::PUT;
         // A smaller body fits into the buffer, so it is taken whether or not the provider reads.
         let is_large = request
             .body()
             .bytes()
             .is_some_and(|bytes| bytes.len() > MAX_BUFFER);
-        let taken = (upload.is_some() && is_large).then(|| WatchedBody::wrap(request.body_mut()));
+        let taken = (is_upload && is_large).then(|| WatchedBody::wrap(request.body_mut()));
         let latest = Arc::clone(&self.clock);
         let asked = raft_time::monotonic();
-        let response = self.pool.request(request);
+        let pool = Arc::clone(&self.pool);
         async move {
-            let response = response.await?;
+            // Boxed to keep the futures of the callers small.
+            let response = Box::pin(pool.send(request, &connection)).await?;
             if let Some(reading) = clock::reading(response.headers(), asked, asked.age()) {
                 *latest.lock() = Some(reading);
             }
@@ -129,8 +135,8 @@ impl Connector {
             }
             // A server that has refused a body unread closes the connection, and not each one says so.
             if !response.status().is_success()
-                && let Some(upload) = &upload
-                && let Some(connection) = upload.connection_metadata().as_ref()
+                && is_upload
+                && let Some(connection) = connection.connection_metadata().as_ref()
             {
                 connection.poison();
             }

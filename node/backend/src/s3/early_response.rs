@@ -19,6 +19,8 @@ use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use tokio::time::{Sleep, sleep};
 
+use super::pool::LastResponse;
+
 /// How long a write error is delayed. The response arrives before the reset, so this only covers scheduling. Without a
 /// limit, hyper would wait forever to flush the connection before closing it.
 const GRACE: Duration = Duration::from_secs(1);
@@ -169,7 +171,8 @@ impl<S: Write + Unpin> Write for ReadAfterReset<S> {
 
 impl<S: Connection> Connection for ReadAfterReset<S> {
     fn connected(&self) -> Connected {
-        self.stream.connected().extra(self.write_failed.clone())
+        let connected = self.stream.connected().extra(self.write_failed.clone());
+        connected.extra(LastResponse::default())
     }
 }
 

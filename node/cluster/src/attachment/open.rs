@@ -297,7 +297,7 @@ async fn open_bucket(
         source,
     })?;
     let bucket = bucket.with_meter(meter).with_class(access.class_of(name));
-    let mut adapter = decorated(bucket, limit);
+    let mut adapter = decorated(bucket.keeping_connections(), limit);
     // The queue is outside the timeout and the metrics, which judge the provider.
     if let Some(concurrent) = access.secrets.max_connections(name) {
         let options = LimitOptions {
