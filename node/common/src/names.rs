@@ -161,6 +161,7 @@ pub const HISTORY_BYTES: &str = "holdfast_history_bytes";
 pub const HISTORY_SHORTENED: &str = "holdfast_history_shortened_buckets";
 pub const GARBAGE_STUCK: &str = "s3o_garbage_stuck";
 pub const WRITE_RETRIES: &str = "s3o_write_retries_total";
+pub const WRITE_HEDGES: &str = "holdfast_write_hedges_total";
 pub const COMPRESSION_BODIES: &str = "s3o_compression_bodies_total";
 pub const COMPRESSION_SAVED: &str = "s3o_compression_saved_bytes_total";
 pub const READ_HEDGES: &str = "s3o_read_hedges_total";
@@ -717,6 +718,11 @@ pub const CATALOGUE: &[Metric] = &[
         WRITE_RETRIES,
         &["backend"],
         "Replica writes retried at the same provider.",
+    ),
+    counter(
+        WRITE_HEDGES,
+        &["backend"],
+        "Small replica writes that were sent again because this provider was slow to respond.",
     ),
     counter(
         COMPRESSION_BODIES,
