@@ -51,6 +51,8 @@ pub struct UserBudget {
     /// Whether the caller has reserved what [`take`](Self::take) would wait for. Spare memory is still counted.
     pub(super) is_prepaid: bool,
     pub(super) share: MemoryShare,
+    /// The budget of all users.
+    whole: BodyMemory,
     loans: BodyMemory,
 }
 
@@ -115,6 +117,7 @@ impl BodyBudget {
                 last_refusal: Arc::clone(&self.last_refusal),
                 wait: self.wait,
             },
+            whole: self.memory.clone(),
             loans: self.loans.clone(),
         }
     }
@@ -141,6 +144,12 @@ impl UserBudget {
     pub(super) fn take_spare(&self, bytes: u64) -> Option<Taken> {
         let memory = &self.share.memory;
         (memory.in_use() + bytes <= memory.size() / 2).then(|| memory.try_take(bytes))?
+    }
+
+    /// Takes `bytes` only if half of the whole budget stays free, so that several users cannot fill it together.
+    pub(super) fn take_spare_of_all(&self, bytes: u64) -> Option<Taken> {
+        let is_spare = self.whole.in_use() + bytes <= self.whole.size() / 2;
+        is_spare.then(|| self.share.memory.try_take(bytes))?
     }
 
     /// Takes so many bytes.

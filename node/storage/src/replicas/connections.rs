@@ -1,14 +1,14 @@
 //! The connections that encoding and decoding may hold on backends with `max_connections`.
 //!
 //! Such work advances only while all of its requests are open. Tasks that each opened some of theirs would deadlock,
-//! so a task reserves all of them first.
+//! so a task reserves all of them first. Ranges that are read ahead use the same share, and never wait for it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use raft_types::{BackendId, BackendName};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError};
 
 use super::Backends;
 
@@ -56,6 +56,16 @@ impl Backends {
             }
         }
         permits
+    }
+
+    /// Takes one connection of the share, unless it is used up or a task waits for it. `None` if the backend has no
+    /// limit.
+    pub(crate) fn try_reserve_connection(
+        &self,
+        backend: BackendId,
+    ) -> Result<Option<OwnedSemaphorePermit>, TryAcquireError> {
+        let share = self.connection_share(backend);
+        share.map(|share| share.free.try_acquire_owned()).transpose()
     }
 
     fn connection_share(&self, backend: BackendId) -> Option<Share> {

@@ -2,7 +2,9 @@
 
 mod ahead;
 mod borrowing;
+mod buffered_range;
 mod decrypt_ahead;
+mod parallel;
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -22,6 +24,7 @@ use raft_types::BlobId;
 use raft_types::records::{BlobRecord, Content};
 
 use self::ahead::PrefetchedPiece;
+use self::parallel::ParallelRanges;
 use crate::keys::{BucketKeys, KeySet};
 use crate::metadata::ReadGuard;
 use crate::metadata::{Metadata, RequestView};
@@ -87,7 +90,9 @@ struct Reading {
     keys: Arc<KeySet>,
     pieces: VecDeque<PieceRead>,
     current: Option<PieceStream>,
-    /// The pieces between `current` and `pieces`.
+    /// The ranges after `current` that are read into memory.
+    parallel: ParallelRanges,
+    /// The pieces between those and `pieces`.
     ahead: VecDeque<PrefetchedPiece>,
     /// How many pieces to open ahead. Grows each time the read waits for a piece after its first, so a client that
     /// disconnects early or is slower than the backend causes few requests.
@@ -152,6 +157,7 @@ impl ObjectBody {
             uses_cache: source.may_cache && source.reader.caches(length),
             source,
             pieces: VecDeque::new(),
+            parallel: ParallelRanges::default(),
             ahead: VecDeque::new(),
             window: None,
             is_stepwise: false,
@@ -178,6 +184,7 @@ impl ObjectBody {
                 memory,
             });
         }
+        reading.allow_parallel(length);
         let first = reading.next().await?;
         if first.as_ref().is_some_and(|first| first.len() as u64 == length) {
             return Ok(Self {
@@ -252,7 +259,18 @@ impl Reading {
     }
 
     async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        if self.parallel.is_on() {
+            Box::pin(self.next_in_parallel()).await
+        } else {
+            self.next_chunk().await
+        }
+    }
+
+    async fn next_chunk(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
+            if let Some(chunk) = self.parallel.buffered.pop() {
+                return Ok(Some(chunk));
+            }
             if let Some(current) = &mut self.current {
                 current.set_stepwise(self.is_stepwise);
                 match current.next().await {
@@ -261,6 +279,9 @@ impl Reading {
                     Err(error) if self.find_again(&error).await? => {}
                     Err(error) => return Err(read_failed(&error)),
                 }
+                continue;
+            }
+            if self.claim_range().await? {
                 continue;
             }
             let next = self.ahead.pop_front();
@@ -279,6 +300,7 @@ impl Reading {
                 opening.await
             } else {
                 self.refill().await?;
+                self.cut_for_probe();
                 let Some(piece) = self.pieces.pop_front() else {
                     return Ok(None);
                 };
@@ -298,6 +320,9 @@ impl Reading {
             && current + self.ahead.iter().map(PrefetchedPiece::length).sum::<u64>() <= READ_AHEAD_BYTES
         {
             self.refill().await?;
+            if self.expects_ranges() {
+                break;
+            }
             let needed = self
                 .pieces
                 .front()

@@ -36,6 +36,7 @@ mod error;
 mod failures;
 mod gets;
 mod intact;
+mod ranges;
 mod recording;
 mod stepwise;
 
@@ -57,6 +58,7 @@ use self::coded::CodedSource;
 use self::counters::{count_open_failure, count_opened};
 pub(crate) use self::error::{ReadError, ReplicaError};
 use self::failures::RetryAllowance;
+pub(crate) use self::ranges::ClaimSignal;
 use self::recording::Recording;
 use self::stepwise::StepwiseState;
 use super::cache::ReadCache;
@@ -105,6 +107,8 @@ pub struct PieceStream {
     retries: RetryAllowance,
     stepwise: StepwiseState,
     recording: Recording,
+    /// Set if the piece is a range that is read before its turn.
+    claim: Option<ClaimSignal>,
     /// How long the read has waited for the bodies of whole replicas.
     stall: StallTimer,
     /// The cause to report if every candidate fails.
@@ -232,6 +236,7 @@ impl BlobReader {
             candidates,
             retries: RetryAllowance::default(),
             stepwise: StepwiseState::default(),
+            claim: None,
             stall: StallTimer::default(),
             last_error: None,
         })

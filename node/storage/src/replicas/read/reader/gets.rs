@@ -85,6 +85,7 @@ impl PieceStream {
 
             // Wait for a response, or add the hedge when it is due.
             let hedge = self.reader.until_hedge(gets[0].replica.backend, second, bytes);
+            let hedge = Self::once_claimed(self.claim.clone(), hedge);
             let first = select_all(gets.iter_mut().map(|get| &mut get.response))
                 .map(|(result, index, _)| (result, index));
             let finished = tokio::select! {

@@ -1,0 +1,296 @@
+//! Reads a long download from a provider in parallel ranges, because one connection to a provider is slow.
+//!
+//! # States (`Phase`)
+//! - Probing: the first get is cut after two ranges, so that no get is ever abandoned for parallel ones. The download
+//!   compares how long it waits for the provider and for the client.
+//! - Slow client: the probe is over, and the client has set the pace so far. The rest of each blob is one get.
+//! - Parallel: the client was faster. Each range that starts within four ranges of it is read into memory.
+//! - Off: the read is short, is not a client's, starts on a disk or uses the cache. Or a range was refused by a
+//!   budget, has failed, or has given up its memory.
+//!
+//! # Invariant
+//! The bytes that the client has not received are, in order: `buffered`, `Reading::current`, `ranges`,
+//! `Reading::ahead`, `Reading::pieces` and `Reading::left`. Cuts are at chunk boundaries, so no byte is fetched twice.
+//! A range starts only with spare memory. All ranges together hold at most half of a provider's `max_connections`, so
+//! they cannot starve the gets that clients wait for.
+//!
+//! # Failures
+//! Each range is a `PieceStream`, which verifies and fails over. If it fails before its turn, its verified chunks are
+//! kept and the rest is read again in its turn. Only a failure then ends the download.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use api_s3::port::Error;
+use bytes::Bytes;
+use node_backend::meter::cost;
+use node_backend::{Operation, budget};
+use raft_types::BackendId;
+use raft_types::records::ReplicaState;
+use tokio::time::Instant;
+
+use super::buffered_range::{BufferedChunks, BufferedRange, RangeReservation, RecallPolicy, Remainder};
+use super::{READ_AHEAD, Reading};
+use crate::objects::errors::read_failed;
+use crate::replicas::PieceRead;
+
+/// Ranges that the first get covers. By default that is 8 MiB, which most clients use as their part size.
+const FIRST_GET: u64 = 2;
+
+/// Ranges that are read ahead of the client.
+const WINDOW: u64 = 4;
+
+/// A shorter read, in ranges, would gain too little for its extra requests.
+const SHORTEST_READ: u64 = 2 * FIRST_GET;
+
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Off,
+    Probing,
+    SlowClient,
+    Parallel,
+}
+
+#[derive(Default)]
+pub(super) struct ParallelRanges {
+    phase: Phase,
+    /// Bytes in a range: a multiple of the chunk size.
+    range: u64,
+    /// Bytes in the whole read.
+    length: u64,
+    delivered: u64,
+    waits: Waits,
+    /// Created with the first range.
+    recall: Option<RecallPolicy>,
+    /// The chunks that the current range had read before its turn.
+    pub(super) buffered: BufferedChunks,
+    ranges: VecDeque<BufferedRange>,
+}
+
+/// How the time since the first chunk divides between the two sides of a download.
+#[derive(Default)]
+struct Waits {
+    for_client: Duration,
+    for_provider: Duration,
+    last_delivery: Option<Instant>,
+}
+
+impl Waits {
+    /// Records the delivery of a chunk that the client asked for at `requested`.
+    fn record(&mut self, requested: Instant) {
+        let now = Instant::now();
+        if let Some(last) = self.last_delivery.replace(now) {
+            self.for_client += requested - last;
+            self.for_provider += now - requested;
+        }
+    }
+}
+
+impl ParallelRanges {
+    pub(super) fn is_on(&self) -> bool {
+        self.phase != Phase::Off
+    }
+
+    /// The bytes after which the client's speed is known: 7 MiB by default. Linux buffers up to 6 MiB for a client that
+    /// does not read, so every client seems fast at first. The rest of the first get hides the next round trip.
+    fn probe_length(&self) -> u64 {
+        FIRST_GET * self.range - self.range / 4
+    }
+
+    /// The parallel phase is final, because a client that it serves well no longer waits for the provider.
+    fn note_delivery(&mut self, bytes: usize, requested: Instant) {
+        self.delivered += bytes as u64;
+        self.waits.record(requested);
+        if matches!(self.phase, Phase::Probing | Phase::SlowClient) && self.delivered >= self.probe_length() {
+            let is_fast = self.waits.for_provider >= self.waits.for_client;
+            self.phase = if is_fast {
+                Phase::Parallel
+            } else {
+                Phase::SlowClient
+            };
+        }
+    }
+
+    /// Where a get of at least `bytes` of the piece ends. A remainder of under half a range is not worth a request.
+    fn end_of_get(&self, piece: &PieceRead, bytes: u64) -> u64 {
+        let cut = (piece.range.start + bytes).next_multiple_of(self.range);
+        if cut + self.range.div_ceil(2) <= piece.range.end {
+            cut
+        } else {
+            piece.range.end
+        }
+    }
+
+    /// Where the first range of the piece ends.
+    fn end_of_range(&self, piece: &PieceRead) -> u64 {
+        self.end_of_get(piece, 1)
+    }
+}
+
+impl Reading {
+    /// Starts the probe if a read of `length` bytes qualifies.
+    pub(super) fn allow_parallel(&mut self, length: u64) {
+        let sizes = self.source.reader.backends.extra_requests().sizes();
+        let range = sizes.range.next_multiple_of(self.chunk().max(1));
+        if length >= SHORTEST_READ * range && self.source.is_for_client() && !self.uses_cache {
+            self.parallel.phase = Phase::Probing;
+            self.parallel.range = range;
+            self.parallel.length = length;
+        }
+    }
+
+    /// Like [`next_chunk`](Self::next_chunk), and keeps the window full.
+    pub(super) async fn next_in_parallel(&mut self) -> Result<Option<Bytes>, Error> {
+        let requested = Instant::now();
+        let Some(chunk) = self.next_chunk().await? else {
+            return Ok(None);
+        };
+        self.parallel.note_delivery(chunk.len(), requested);
+        self.avoid_bad_replicas();
+        while self.is_window_open() {
+            self.refill().await?;
+            if !self.start_range() {
+                break;
+            }
+        }
+        Ok(Some(chunk))
+    }
+
+    fn is_window_open(&self) -> bool {
+        let parallel = &self.parallel;
+        if parallel.phase != Phase::Parallel || !self.ahead.is_empty() {
+            return false;
+        }
+        let in_pieces: u64 = self
+            .pieces
+            .iter()
+            .map(|piece| piece.range.end - piece.range.start)
+            .sum();
+        let unopened = in_pieces + (self.left.end - self.left.start);
+        let ahead_of_client = parallel.length.saturating_sub(parallel.delivered + unopened);
+        ahead_of_client <= WINDOW * parallel.range && parallel.ranges.len() < READ_AHEAD.1
+    }
+
+    /// Starts the first range of the next piece, and returns whether it could.
+    fn start_range(&mut self) -> bool {
+        let Some((provider, reservation)) = self.reserve_range() else {
+            return false;
+        };
+        let Some(end) = self.pieces.front().map(|piece| self.parallel.end_of_range(piece)) else {
+            return false;
+        };
+        if !self.cut_next_piece(end, provider) {
+            return false;
+        }
+        let Some(piece) = self.pieces.pop_front() else {
+            return false;
+        };
+        let opening = self.begin(piece.clone());
+        let share = &self.source.budget.share.memory;
+        let length = self.parallel.length;
+        let recall = self
+            .parallel
+            .recall
+            .get_or_insert_with(|| RecallPolicy::new(share.clone(), length));
+        let range = BufferedRange::start(piece, opening, reservation, recall.clone());
+        self.parallel.ranges.push_back(range);
+        true
+    }
+
+    /// The provider of the next piece and the resources for its first range, if it may be read ahead now.
+    fn reserve_range(&self) -> Option<(BackendId, RangeReservation)> {
+        let piece = self.pieces.front()?;
+        let reader = &self.source.reader;
+        let provider = reader.provider_for_ranges(piece)?;
+        let length = self.parallel.end_of_range(piece) - piece.range.start;
+        let needed = length + 2 * self.chunk() + budget::streamed_get();
+        let memory = self.source.budget.take_spare_of_all(needed)?;
+        let connection = reader.backends.try_reserve_connection(provider).ok()?;
+        Some((provider, RangeReservation { memory, connection }))
+    }
+
+    /// The provider of the next piece, if parallel ranges are likely to read it.
+    fn expected_provider(&self) -> Option<BackendId> {
+        if !matches!(self.parallel.phase, Phase::Probing | Phase::Parallel) {
+            return None;
+        }
+        self.reserve_range().map(|(provider, _)| provider)
+    }
+
+    /// Whether the next piece should stay unopened, because a get for all of it could not be divided any more.
+    pub(super) fn expects_ranges(&self) -> bool {
+        self.expected_provider().is_some()
+    }
+
+    /// Cuts the next piece where the probe's gets end.
+    pub(super) fn cut_for_probe(&mut self) {
+        if self.parallel.phase == Phase::Probing
+            && let Some(provider) = self.expected_provider()
+            && let Some(piece) = self.pieces.front()
+        {
+            // A piece that the budget cannot pay for must be refused before its first byte, not in the middle.
+            let whole = cost(Operation::Get, piece.range.end - piece.range.start);
+            if self.source.reader.backends.affords(provider, whole) {
+                let bytes = FIRST_GET * self.parallel.range - self.parallel.delivered;
+                let end = self.parallel.end_of_get(piece, bytes);
+                self.cut_next_piece(end, provider);
+            }
+        }
+    }
+
+    /// Splits the next piece at `end`, if that is within it. Returns `false` if the extra request is refused.
+    fn cut_next_piece(&mut self, end: u64, provider: BackendId) -> bool {
+        let Some(rest) = self.pieces.front_mut().filter(|piece| end < piece.range.end) else {
+            return true;
+        };
+        // The bytes are the same as without the cut.
+        let extra = cost(Operation::Get, 0);
+        if !self.source.reader.backends.admit_extra(provider, extra) {
+            self.parallel.phase = Phase::Off;
+            return false;
+        }
+        let mut first = rest.clone();
+        first.range.end = end;
+        rest.range.start = end;
+        self.pieces.push_front(first);
+        true
+    }
+
+    /// Makes the next range the current piece, and returns whether there was one.
+    pub(super) async fn claim_range(&mut self) -> Result<bool, Error> {
+        let Some(range) = self.parallel.ranges.pop_front() else {
+            return Ok(false);
+        };
+        let (chunks, remainder) = range.claim().await?;
+        self.parallel.buffered = chunks;
+        self.current = match remainder {
+            Remainder::Open(stream) => Some(*stream),
+            Remainder::Unopened(piece) => {
+                // Further ranges would probably be wasted too.
+                self.parallel.phase = Phase::Off;
+                let opened = self.begin(*piece).await;
+                Some(opened.map_err(|error| read_failed(&error))?)
+            }
+            Remainder::Nothing => None,
+        };
+        Ok(true)
+    }
+
+    /// Lets later ranges try last the replicas that the current piece has found missing or corrupt. Otherwise each
+    /// range would request and report them again.
+    fn avoid_bad_replicas(&mut self) {
+        let Some(current) = &self.current else {
+            return;
+        };
+        let blob = current.blob();
+        for address in current.bad_replicas() {
+            let pieces = self.pieces.iter_mut().filter(|piece| piece.blob == blob);
+            for replica in pieces.flat_map(|piece| &mut piece.replicas) {
+                if replica.address() == address && replica.state == ReplicaState::Present {
+                    replica.state = ReplicaState::Suspect;
+                }
+            }
+        }
+    }
+}

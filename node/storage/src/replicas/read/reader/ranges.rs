@@ -1,0 +1,70 @@
+//! Support for reading the ranges of a blob in parallel.
+
+use raft_types::address::AttemptAddress;
+use raft_types::ids::{BackendId, BlobId};
+use tokio::sync::watch;
+
+use super::{BlobReader, PieceStream};
+use crate::replicas::read::pieces::PieceRead;
+
+/// Signals that the client has begun to wait for a range that is read ahead.
+#[derive(Debug, Clone)]
+pub(crate) struct ClaimSignal(watch::Receiver<()>);
+
+impl ClaimSignal {
+    /// Dropping the sender claims the range.
+    pub(crate) fn new() -> (watch::Sender<()>, Self) {
+        let (sender, receiver) = watch::channel(());
+        (sender, Self(receiver))
+    }
+
+    pub(crate) fn is_claimed(&self) -> bool {
+        self.0.has_changed().is_err()
+    }
+
+    pub(crate) async fn until_claimed(mut self) {
+        while self.0.changed().await.is_ok() {}
+    }
+}
+
+impl BlobReader {
+    /// The provider that would serve the piece, if it may be read in parallel ranges. Compressed frames and shards
+    /// span many chunks, so their ranges would overlap.
+    pub(crate) fn provider_for_ranges(&self, piece: &PieceRead) -> Option<BackendId> {
+        let has_shards = piece.replicas.iter().any(|replica| replica.shard.is_some());
+        if has_shards || piece.content.frame.compression.is_some() || piece.range.is_empty() {
+            return None;
+        }
+        let mut replicas = piece.replicas.clone();
+        self.backends
+            .read_order(&mut replicas, piece.range.end - piece.range.start);
+        let best = replicas.first()?.backend;
+        self.backends.allows_extra(best).then_some(best)
+    }
+}
+
+impl PieceStream {
+    /// Hedges no get before the claim. Parallel ranges delay each other's responses, and the loser of a hedge is
+    /// billed.
+    pub(crate) fn hedging_after(mut self, claim: ClaimSignal) -> Self {
+        self.claim = Some(claim);
+        self
+    }
+
+    /// Runs `hedge` once the client waits for this stream.
+    pub(super) async fn once_claimed(claim: Option<ClaimSignal>, hedge: impl Future<Output = ()>) {
+        if let Some(claim) = claim {
+            claim.until_claimed().await;
+        }
+        hedge.await;
+    }
+
+    pub(crate) fn blob(&self) -> BlobId {
+        self.piece.blob
+    }
+
+    /// The replicas that this stream has found missing or corrupt.
+    pub(crate) fn bad_replicas(&self) -> impl Iterator<Item = AttemptAddress> + '_ {
+        self.candidates.corrupt.iter().map(|(_, file)| file.address())
+    }
+}
