@@ -1,4 +1,4 @@
-//! What documents tell people to type works: the blocks of `sh` in the README and the guides are run, in
+//! What documents tell people to type works: the blocks of `sh` in the guides are run, in
 //! a folder that stands for the root of the file system, with doubles for what would change the machine.
 
 use std::fs;
@@ -137,13 +137,13 @@ fn mode(path: &Path) -> u32 {
 }
 
 #[test]
-fn what_the_readme_tells_to_type_ends_in_a_node_that_serves() {
+fn own_configuration_guide_yields_a_serving_node() {
     let root = Root::new();
-    let readme = document("README.md");
-    let yaml = blocks(&readme, "yaml").remove(0);
+    let guide = section("docs/guides/manual-setup.md", "Write your own configuration file");
+    let yaml = blocks(&guide, "yaml").remove(0);
     fs::create_dir_all(root.path("etc/holdfast")).unwrap();
     fs::write(root.path("etc/holdfast/config.yaml"), root.below(&yaml)).unwrap();
-    let script = root.below(&blocks(&readme, "sh").remove(0));
+    let script = root.below(&blocks(&guide, "sh").remove(0));
     let (before, serve) = script.trim_end().rsplit_once('\n').unwrap();
     assert!(serve.starts_with("holdfast serve"), "{serve}");
     let script = format!("{before} >&2\nexec {serve}\n");

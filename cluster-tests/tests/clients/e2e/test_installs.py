@@ -64,8 +64,9 @@ def image(site: Installation) -> None:
     wrapper.chmod(0o755)
 
 
-def readme(site: Installation) -> None:
-    site.install_files({"node-1": code_block("README.md", "Run a node", "yaml")})
+def own_file(site: Installation) -> None:
+    config = code_block("docs/guides/manual-setup.md", "Write your own configuration file", "yaml")
+    site.install_files({"node-1": config})
 
 
 def example(name: str) -> Step:
@@ -139,7 +140,7 @@ WAYS: dict[str, tuple[Step, Step]] = {
     "demo": (demo, restore_as_service),
     "serve-dir": (serve_dir, restore_from_kit),
     "image": (image, restore_from_kit),
-    "readme": (readme, restore_from_kit),
+    "own-file": (own_file, restore_from_kit),
     "one-node": (example("one-node"), restore_from_kit),
     "teams": (example("teams"), restore_from_kit),
     "free-tiers": (example("free-tiers"), restore_from_kit),

@@ -51,16 +51,19 @@ fn read(path: &str) -> String {
     fs::read_to_string(repository().join(path)).unwrap()
 }
 
-fn readme_sample() -> String {
-    let readme = read("README.md");
-    let (_, rest) = readme.split_once("```yaml\n").unwrap();
+fn manual_sample() -> String {
+    let guide = read("docs/guides/manual-setup.md");
+    let (_, section) = guide
+        .split_once("## Write your own configuration file\n")
+        .unwrap();
+    let (_, rest) = section.split_once("```yaml\n").unwrap();
     let (yaml, _) = rest.split_once("```").unwrap();
     yaml.to_owned()
 }
 
 #[test]
-fn the_configuration_of_the_readme_is_whole() {
-    check(&readme_sample());
+fn the_configuration_of_the_manual_is_whole() {
+    check(&manual_sample());
 }
 
 fn keys_in(yaml: &str) -> serde_json::Value {
@@ -91,7 +94,7 @@ fn nomad_sample(path: &str) -> String {
 #[test]
 fn samples_have_the_protection_of_init() {
     let mut samples = vec![
-        readme_sample(),
+        manual_sample(),
         manifest_sample(),
         read("deploy/container/protected.yaml"),
         read("deploy/three-nodes/node-1.yaml"),
