@@ -92,6 +92,12 @@ impl BodyBudget {
         is_spare.then(|| self.of(user).share.memory.try_take(bytes))?
     }
 
+    /// Like [`take_spare`](Self::take_spare), for a background job, which has no user's share.
+    pub(crate) fn take_spare_for_job(&self, bytes: u64) -> Option<Taken> {
+        let is_spare = self.memory.in_use() + bytes <= self.memory.size() / 2;
+        is_spare.then(|| self.memory.try_take(bytes))?
+    }
+
     /// Takes `bytes` for a user only if a third of the whole budget stays free. That is less than
     /// [`take_spare`](Self::take_spare) leaves, so replay buffers alone do not prevent compression.
     pub(super) fn take_for_compression(&self, user: &Arc<str>, bytes: u64) -> Option<Taken> {

@@ -262,7 +262,7 @@ impl Backends {
     }
 
     /// Whether these backends are disks without a monthly budget. One that is not attached gets no requests.
-    pub(super) fn are_disks(&self, ids: impl Iterator<Item = BackendId>) -> bool {
+    pub(crate) fn are_disks(&self, ids: impl Iterator<Item = BackendId>) -> bool {
         let policy = self.policy();
         ids.filter_map(|id| self.get(id)).all(|attached| {
             let name = &**attached.backend.name();

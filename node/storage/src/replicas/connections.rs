@@ -1,6 +1,6 @@
-//! The connections that encoding and decoding may hold on backends with `max_connections`.
+//! The connections that encoding, decoding and small copies may hold on backends with `max_connections`.
 //!
-//! Such work advances only while all of its requests are open. Tasks that each opened some of theirs would deadlock,
+//! Encoding or decoding advances only while all of its requests are open. Tasks that each opened some of theirs would deadlock,
 //! so a task reserves all of them first. Ranges that are read ahead use the same share, and never wait for it.
 
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ struct Share {
 }
 
 impl Backends {
-    /// Gives encoding and decoding half of a backend's `max_connections`. The rest is left to clients and other jobs.
+    /// Gives that work half of a backend's `max_connections`. The rest is left to clients and other jobs.
     pub fn share_connections(&self, name: &BackendName, max_connections: usize) {
         let size = (max_connections / 2).max(MIN_SHARE);
         let mut shares = self.connections.0.lock();
@@ -66,6 +66,25 @@ impl Backends {
     ) -> Result<Option<OwnedSemaphorePermit>, TryAcquireError> {
         let share = self.connection_share(backend);
         share.map(|share| share.free.try_acquire_owned()).transpose()
+    }
+
+    /// Takes one connection of each backend without waiting, if that leaves `keep_free` of each share.
+    pub(crate) fn try_reserve_connections(
+        &self,
+        backends: &[BackendId],
+        keep_free: usize,
+    ) -> Option<Vec<OwnedSemaphorePermit>> {
+        let mut permits = Vec::new();
+        for share in backends
+            .iter()
+            .filter_map(|backend| self.connection_share(*backend))
+        {
+            if share.free.available_permits() <= keep_free {
+                return None;
+            }
+            permits.push(share.free.try_acquire_owned().ok()?);
+        }
+        Some(permits)
     }
 
     fn connection_share(&self, backend: BackendId) -> Option<Share> {

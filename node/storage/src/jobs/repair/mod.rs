@@ -10,6 +10,7 @@ mod backoff;
 mod baseline;
 mod claims;
 mod coding;
+mod extra_slots;
 mod forecast;
 mod goals;
 mod merge;
@@ -31,6 +32,9 @@ mod worker_pool;
 
 pub(super) use advice::rebalance_advice;
 pub(super) use claims::BlobClaims;
+pub(super) use extra_slots::ExtraSlots;
+#[cfg(test)]
+pub(super) use extra_slots::SmallTransfer;
 
 pub use goals::goals;
 pub(super) use rebalance::RebalanceJob;

@@ -2,6 +2,7 @@
 
 mod coded;
 mod headroom;
+mod permits;
 mod salvage;
 
 use std::ops::ControlFlow;
@@ -19,9 +20,11 @@ use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{BackendState, BlobRecord, Replica, ReplicaState};
 use raft_types::{AttemptAddress, BackendId, BlobId, NodeName, limits};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
+use super::extra_slots::{ExtraSlot, SmallTransfer};
 use super::pacer::Pacer;
-use super::slots::{self, SLOT, SMALL_BYTES, TransferSlots};
+use super::slots::{SLOT, TransferSlots};
 use super::transfer::{BlobTransfer, CopyError, file_of};
 use super::urgent::UrgentWorkGuard;
 use super::worker_pool::RepairContext;
@@ -78,6 +81,10 @@ pub(super) struct RepairTask {
     pub(super) permit: Option<OwnedSemaphorePermit>,
     /// Whether the permit is a disk's, which does not cover providers and codecs.
     pub(super) has_disk_permit: bool,
+    /// The current step, if it may use an extra slot.
+    pub(super) small: Option<SmallTransfer>,
+    /// Held instead of `permit`, for one transfer.
+    pub(super) extra_slot: Option<ExtraSlot>,
     /// Held while the blob is at risk.
     pub(super) urgent: Option<UrgentWorkGuard>,
     /// Cleared once work on another node has not succeeded.
@@ -160,6 +167,9 @@ impl RepairTask {
             sources.retain(|source| self.moving.is_none_or(|step| step.from == source.backend));
             context.shared.backends.read_order(sources, content.stored);
         }
+        self.small = self.small_transfer(&action, &record, is_optional);
+        self.extra_slot
+            .take_if(|slot| Some(&slot.transfer) != self.small.as_ref());
         if !action.reads(&record).is_empty() && self.acquire_permit(&action, &record).await {
             return Ok(Flow::Continue(()));
         }
@@ -193,46 +203,6 @@ impl RepairTask {
         }
         let is_batched = self.shares_slot() && transfer.shard.is_none();
         with_batching(is_batched, self.act(action, &record, &transfer)).await
-    }
-
-    /// Returns whether the task had to acquire a permit. Then its plan may be outdated.
-    async fn acquire_permit(&mut self, action: &Action, record: &BlobRecord) -> bool {
-        let backends = &self.context.shared.backends;
-        let concurrency = self.context.settings().concurrency;
-        let share = backends.pace().current_share();
-        let is_urgent = self.urgent.is_some();
-        let request = slots::disk_request(backends, action, record)
-            .filter(|_| self.moving.is_none() && !slots::is_exact(concurrency, share, is_urgent));
-        let weight = match request {
-            Some((_, ..=SMALL_BYTES)) => slots::small_weight(concurrency, share, is_urgent),
-            _ => SLOT,
-        };
-        let disk = request.map(|(disk, _)| disk);
-        // Another disk's permit will do, or a task whose target keeps changing would never start.
-        if (disk.is_some() || !self.has_disk_permit)
-            && self
-                .permit
-                .as_ref()
-                .is_some_and(|permit| permit.num_permits() >= weight as usize)
-        {
-            return false;
-        }
-        if let Some(slot) = &mut self.task_slot {
-            let surplus = slot.num_permits().saturating_sub(weight as usize);
-            drop(slot.split(surplus));
-        }
-        // Waiting while holding a smaller permit could deadlock.
-        self.permit = None;
-        self.permit = self.transfers.of(disk).acquire(weight).await;
-        self.has_disk_permit = disk.is_some();
-        true
-    }
-
-    /// A transfer that shares its slot runs on the leader: a worker would add round trips and a connection per task.
-    fn shares_slot(&self) -> bool {
-        self.permit
-            .as_ref()
-            .is_some_and(|permit| permit.num_permits() < SLOT as usize)
     }
 
     async fn act(
@@ -296,11 +266,14 @@ impl RepairTask {
         transfer: &BlobTransfer<'_>,
         address: AttemptAddress,
     ) -> Result<Flow, JobError> {
+        let began = Instant::now();
         if (self.shares_slot() || !transfer.verify_on_owner(address).await)
             && let Err(error) = transfer.verify(address).await
         {
+            self.read_failed(began, &error);
             return self.unread(address, &error).await;
         }
+        self.transfer_succeeded(began);
         self.findings.note(address, Finding::Sound);
         Ok(Flow::Continue(()))
     }
@@ -320,11 +293,16 @@ impl RepairTask {
         {
             return self.copy_on(&node, transfer, source, target).await;
         }
+        let began = Instant::now();
         let copy = match transfer.copy(source, target).await {
             Ok(copy) => copy,
-            Err(CopyError::Source(error)) => return self.unread(source, &error).await,
+            Err(CopyError::Source(error)) => {
+                self.read_failed(began, &error);
+                return self.unread(source, &error).await;
+            }
             Err(error) => return self.refused(target, transfer.content.stored, error),
         };
+        self.transfer_succeeded(began);
         self.permit = None;
         self.note_written(source, copy.replica.address());
         let flow = self.answered("AddReplica", transfer.add(copy).await?)?;
@@ -354,6 +332,7 @@ impl RepairTask {
             CopyError::Begin(error) => return Err(error.into()),
             CopyError::Source(error) => return Err(error),
             CopyError::Target(error) => {
+                self.transfer_failed();
                 self.fail(&error);
                 if !self.is_too_long(target, &error, stored) {
                     self.context
@@ -375,11 +354,13 @@ impl RepairTask {
         source: AttemptAddress,
         target: BackendId,
     ) -> Result<Flow, JobError> {
+        let began = Instant::now();
         let added = transfer
             .delegate(node, source, Some(target), &mut self.permit)
             .await;
         match added {
             Some(replica) => {
+                self.transfer_succeeded(began);
                 self.note_written(source, replica);
                 self.count_copy(transfer.content.stored);
             }

@@ -327,6 +327,8 @@ impl WorkerPool {
             findings: Findings::default(),
             permit: None,
             has_disk_permit: false,
+            small: None,
+            extra_slot: None,
             urgent: None,
             may_delegate: true,
             lacks_headroom: false,

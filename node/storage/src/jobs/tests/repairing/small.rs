@@ -38,11 +38,11 @@ async fn a_lowered_concurrency_is_exact() {
 }
 
 #[tokio::test]
-async fn requests_to_providers_take_whole_slots() {
-    for provider in 0..2 {
+async fn requests_to_shared_directories_take_whole_slots() {
+    for directory in 0..2 {
         let world = world(2, 1).await;
         assign_owners(&world);
-        world.change_policy(|policy| policy.backends[provider].node = None);
+        world.change_policy(|policy| policy.backends[directory].node = None);
         Box::pin(assert_concurrent_puts(world, 5)).await;
     }
 }

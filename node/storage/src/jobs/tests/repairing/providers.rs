@@ -1,0 +1,158 @@
+//! Tests of how many small replicas are copied to providers at once.
+
+use raft_types::records::BackendState;
+
+use super::walking::set_state;
+use super::*;
+use crate::jobs::repair::SmallTransfer;
+use crate::replicas::ListedBackend;
+
+/// More than a pool has tasks for its regular slots.
+const BLOBS: usize = 40;
+
+/// A world with a directory and a provider, in this order.
+async fn with_provider() -> World {
+    let world = world(2, 1).await;
+    world.change_policy(|policy| policy.backends[1].is_provider = true);
+    world
+}
+
+fn to_provider(world: &World) -> SmallTransfer {
+    SmallTransfer {
+        providers: vec![world.backends[1].id],
+        bytes: 0,
+    }
+}
+
+fn window(world: &World) -> usize {
+    world.jobs.shared.extra_slots.window(&to_provider(world))
+}
+
+fn open_window(world: &World) {
+    let extra_slots = &world.jobs.shared.extra_slots;
+    for _ in 0..BLOBS {
+        extra_slots.record_success(&to_provider(world), Duration::ZERO);
+    }
+}
+
+/// Runs `job` with an open window, and expects this many puts to the provider at once.
+async fn assert_concurrent_puts(world: &World, job: impl Future<Output = ()>, expected: usize) {
+    open_window(world);
+    let script = &world.backends[1].script;
+    let stall = script.on(Operation::Put, When::Always, Fault::Stall);
+    let count = async {
+        script.until_fired(stall, expected as u64).await;
+        // A commit gives further tasks the chance to start.
+        resume(world, JobId::Scrub).await;
+        assert_eq!(script.fired(stall), expected as u64);
+        script.end(stall);
+        script.release().await;
+    };
+    tokio::join!(Box::pin(job), count);
+}
+
+/// Gives the blobs a second replica, and expects this many puts at once.
+async fn assert_concurrent_repairs(world: World, blobs: &[BlobId], expected: usize) {
+    set_factor(&world, 2);
+    assert_concurrent_puts(&world, world.jobs.replicate(), expected).await;
+    until_present(&world, blobs, &[0, 1]).await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_drain_uses_extra_slots_and_confirms_each_copy() {
+    let world = with_provider().await;
+    let blobs = put_many(&world, BLOBS).await;
+    set_state(&world, 0, BackendState::Active, BackendState::Draining).await;
+    let script = &world.backends[1].script;
+    // This fault only counts the requests.
+    let heads = script.on(Operation::Head, When::Always, Fault::IgnoreRange);
+    assert_concurrent_puts(&world, world.jobs.replicate(), BLOBS).await;
+    until_present(&world, &blobs, &[1]).await;
+    assert_eq!(script.fired(heads), BLOBS as u64);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn the_offsite_copy_uses_extra_slots_beside_clients() {
+    let world = with_provider().await;
+    world.change_policy(|policy| policy.backends[1].domain = Some(ListedBackend::OFFSITE.to_owned()));
+    let blobs = put_many(&world, BLOBS).await;
+    let mut background = node_common::BackgroundSettings::default();
+    background.share = 0.6;
+    world.attached.pace().configure(background);
+    world.attached.pace().set_clients_active(true);
+    assert_concurrent_puts(&world, world.jobs.repair(), BLOBS).await;
+    until_present(&world, &blobs, &[0, 1]).await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn small_copies_leave_half_of_max_connections() {
+    let world = with_provider().await;
+    let blobs = put_many(&world, BLOBS).await;
+    let name = &world.attached.policy().backends[1].name;
+    world.attached.share_connections(name, 40);
+    // Five of the twenty are left for the regular slots of `repair`.
+    Box::pin(assert_concurrent_repairs(world, &blobs, 15)).await;
+}
+
+#[tokio::test]
+async fn a_changed_concurrency_is_exact() {
+    for concurrency in [2, 7] {
+        let world = with_provider().await;
+        let blobs = put_many(&world, 12).await;
+        world.change_policy(|policy| policy.replication.concurrency = concurrency);
+        Box::pin(assert_concurrent_repairs(world, &blobs, concurrency)).await;
+    }
+}
+
+#[tokio::test]
+async fn large_copies_get_no_extra_slots() {
+    let world = with_provider().await;
+    let mut blobs = Vec::new();
+    for number in 0..7 {
+        blobs.push(put(&world, &format!("k{number}"), 270_000).await);
+    }
+    Box::pin(assert_concurrent_repairs(world, &blobs, 5)).await;
+}
+
+#[tokio::test]
+async fn no_extra_slots_without_extra_requests() {
+    let world = with_provider().await;
+    let blobs = put_many(&world, 12).await;
+    world.attached.set_extra_requests(false);
+    Box::pin(assert_concurrent_repairs(world, &blobs, 5)).await;
+}
+
+#[tokio::test]
+async fn a_disk_with_a_budget_gets_no_extra_slots() {
+    let world = with_provider().await;
+    let blobs = put_many(&world, 12).await;
+    world.limit_egress(0, 1 << 30);
+    Box::pin(assert_concurrent_repairs(world, &blobs, 5)).await;
+}
+
+#[tokio::test]
+async fn copies_open_the_window_and_failures_close_it() {
+    let throttled = Fault::FailBefore(|| ErrorKind::Throttled { retry_after: None });
+    for (backend, operation) in [(0, Operation::Get), (1, Operation::Put)] {
+        let world = with_provider().await;
+        let blobs = put_many(&world, 12).await;
+        set_factor(&world, 2);
+        world.change_policy(|policy| policy.breaker.enabled = false);
+        open_window(&world);
+        let before = window(&world);
+        let script = &world.backends[backend].script;
+        let rule = script.on(operation, When::Always, throttled.clone());
+        world.jobs.replicate().await;
+        let after_failures = window(&world);
+        assert!(after_failures <= before / 8, "{after_failures} of {before}");
+
+        script.end(rule);
+        world.jobs.replicate().await;
+        until_present(&world, &blobs, &[0, 1]).await;
+        assert!(window(&world) > after_failures);
+        world.finish().await;
+    }
+}
