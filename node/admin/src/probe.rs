@@ -7,7 +7,7 @@ use node_backend::capabilities::{CreateSupport, ListOrder};
 use node_common::audit;
 use node_server::lifecycle::chain;
 
-use crate::service::{AdminService, name_of};
+use crate::service::{AdminService, backend_named, name_of};
 
 /// How long a backend that was just added may take to attach.
 const ATTACH_WAIT: Duration = Duration::from_secs(10);
@@ -32,9 +32,12 @@ impl AdminService {
             tokio::time::sleep(crate::LOOK_EVERY).await;
         }
         let Some(attached) = find() else {
-            return Err(Error::NotFound(format!(
-                "backend {name} is not attached on node {node}"
-            )));
+            let exists = is_listed || backend_named(&self.metadata.local(), name).is_ok();
+            return Err(Error::NotFound(if exists {
+                format!("backend {name} is not attached on node {node}")
+            } else {
+                format!("there is no backend {name}; see `holdfast admin backends list`")
+            }));
         };
         audit!(INFO, "admin.backend.probe", %admin, backend = name, "probing backend");
         let found = attached

@@ -64,7 +64,7 @@ async fn an_admin_has_a_provider_probed_anew() {
     for (name, why) in [
         ("far", "unavailable"),
         ("disk", "no provider"),
-        ("other", "backend other is not attached"),
+        ("other", "there is no backend other"),
     ] {
         let said = probe(name).await.unwrap_err();
         assert!(said.contains(why), "{said}");

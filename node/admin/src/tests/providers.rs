@@ -1,8 +1,21 @@
-//! What budgets mean for the failures that the cluster can survive.
+//! Probes, and what budgets mean for the failures that the cluster can survive.
 
+use api_admin::port::{Admin, Error};
 use node_storage::testing::{Options, World, bytes};
 
 use super::admin_service;
+
+#[tokio::test]
+async fn a_probe_reports_an_unknown_backend_as_missing() {
+    let world = World::with(Options::two_copies()).await;
+    let admin = Admin::Local { user: None };
+    let result = admin_service(&world).probe_backend(&admin, "typo").await;
+    assert!(
+        matches!(&result, Err(Error::NotFound(why)) if why.starts_with("there is no backend typo;")),
+        "{result:?}"
+    );
+    world.shutdown().await;
+}
 
 #[tokio::test]
 async fn spent_read_budget_lowers_survival_but_is_no_loss() {
