@@ -185,6 +185,10 @@ impl Leaving {
         if self.detach {
             return Ok(());
         }
+        follow::note_on_interrupt(format!(
+            "the drain of backend {} continues; `holdfast admin backends progress` shows it",
+            self.name
+        ));
         follow::drain(node, &self.name).await
     }
 }

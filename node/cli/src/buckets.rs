@@ -10,7 +10,7 @@ use clap::Subcommand;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::table::{bytes, moment, table, text};
+use crate::table::{bytes, moment, table, text, text_with_optional};
 use crate::websites::WebsiteCommand;
 use crate::{AdminError, OutputFormat, reach};
 
@@ -137,7 +137,7 @@ fn show(buckets: &[Bucket]) -> String {
             moment(bucket.created_ms),
         ]);
     }
-    text(&table)
+    text_with_optional(&table, &["CREATED", "OWNER"])
 }
 
 fn show_preview(preview: &LifecyclePreview) -> String {

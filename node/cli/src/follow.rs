@@ -6,8 +6,12 @@ use api_admin::port::{Backend, BackendState, Error};
 use api_admin::proto::Retirement;
 use api_admin::{AdminClient, CallError};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use signal_hook::consts::SIGINT;
+use signal_hook::low_level::emulate_default_handler;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
+use crate::output;
 use crate::table::{bytes, span};
 
 /// Poll interval: half the leader's report interval.
@@ -102,6 +106,21 @@ impl Follower {
             self.next_line = Instant::now() + LINE_EVERY;
         }
         self.bar.set_message(line);
+    }
+}
+
+/// From now on, Ctrl-C on a terminal prints `note`. The process still dies of the signal, so a calling script stops too.
+pub(crate) fn note_on_interrupt(note: String) {
+    if output::is_terminal()
+        && let Ok(mut interrupt) = signal(SignalKind::interrupt())
+    {
+        tokio::spawn(async move {
+            if interrupt.recv().await.is_some() {
+                eprintln!("\nholdfast: {note}");
+                // This fails only for an unknown signal.
+                let _ = emulate_default_handler(SIGINT);
+            }
+        });
     }
 }
 

@@ -11,7 +11,7 @@ use clap::Subcommand;
 use crate::follow::Follower;
 use crate::named_keys::NamedKeysCommand;
 use crate::replace_keys::ReplaceCommand;
-use crate::table::{bytes, counted, moment, table, text};
+use crate::table::{bytes, counted, moment, table, text, text_with_optional};
 use crate::{AdminError, OutputFormat, consent, inventory};
 
 #[derive(Subcommand)]
@@ -251,7 +251,7 @@ fn show(keys: &KeyList) -> String {
     format!(
         "{}{}\n\n{}",
         rotation.unwrap_or_default(),
-        text(&table),
+        text_with_optional(&table, &["SOURCE", "BUCKET KEYS"]),
         show_buckets(&keys.buckets)
     )
 }

@@ -53,6 +53,7 @@ mod support_bundle;
 mod table;
 mod targets;
 mod teams;
+mod terminal;
 mod transfers;
 mod tree;
 mod upgrade;
@@ -93,6 +94,33 @@ reachable, or no leader.";
 #[command(after_help = HELP, mut_args = tree::list_as_global, mut_subcommands = tree::present)]
 pub struct AdminArgs {
     #[command(flatten)]
+    options: GlobalOptions,
+    #[command(subcommand)]
+    command: tree::AnySpelling,
+}
+
+// `holdfast status`, which is short for `holdfast admin status`. No doc comment: clap would show it.
+#[derive(Args)]
+#[command(after_help = HELP)]
+pub struct StatusArgs {
+    #[command(flatten)]
+    detail: status::Detail,
+    #[command(flatten)]
+    options: GlobalOptions,
+}
+
+impl From<StatusArgs> for AdminArgs {
+    fn from(arguments: StatusArgs) -> Self {
+        Self {
+            options: arguments.options,
+            command: tree::AnySpelling::Current(tree::AdminCommand::Status(arguments.detail)),
+        }
+    }
+}
+
+#[derive(Args)]
+struct GlobalOptions {
+    #[command(flatten)]
     node: Node,
     /// Print JSON instead of tables. Field names are stable; new fields may be added.
     #[arg(long, global = true)]
@@ -100,8 +128,6 @@ pub struct AdminArgs {
     /// How long to wait for a change to take effect on all nodes.
     #[arg(long, global = true, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
     timeout: Duration,
-    #[command(subcommand)]
-    command: tree::AnySpelling,
 }
 
 /// Failure of an admin command.
@@ -172,7 +198,7 @@ enum OutputFormat {
 
 /// Runs an admin command.
 pub fn admin(arguments: AdminArgs) -> Result<ExitCode, AdminError> {
-    let way = arguments.node.way()?;
+    let way = arguments.options.node.way()?;
     let runtime = raft_time::host::Runtime::build(tokio::runtime::Builder::new_current_thread().enable_all())
         .map_err(AdminError::Start)?;
     runtime

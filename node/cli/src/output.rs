@@ -9,14 +9,14 @@ pub(crate) fn json_line<T: Serialize>(value: &T) -> serde_json::Result<String> {
     Ok(printable_json(&serde_json::to_string(value)?))
 }
 
-/// Whether the lines go to a terminal.
+/// Whether the lines go to a terminal. The terminal that runs the unit tests does not count.
 pub(crate) fn is_terminal() -> bool {
     #[cfg(feature = "testing")]
     if let Some(output) = CAPTURED.take() {
         CAPTURED.set(Some(output));
         return false;
     }
-    io::stdout().is_terminal()
+    !cfg!(test) && io::stdout().is_terminal()
 }
 
 /// Writes a line to standard output.

@@ -8,6 +8,7 @@ use tonic::{Code, Status};
 
 use crate::table::{table, text};
 use crate::teams::{Entities, describe};
+use crate::terminal::prose;
 use crate::{AdminError, OutputFormat};
 
 pub(crate) async fn show_user(
@@ -66,7 +67,7 @@ async fn list(node: &AdminClient, request: ListAccessRequest) -> Result<AccessLi
 }
 
 fn show(access: &AccessList) -> String {
-    let notes = access.notes.join("\n");
+    let notes = prose(access.notes.join("\n"));
     if access.entries.is_empty() {
         return format!("No access was found.\n{notes}");
     }

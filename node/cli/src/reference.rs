@@ -32,6 +32,11 @@ Inspects and manages a running cluster. Any node can serve requests for the whol
 Results go to standard output and all other messages to standard error. With `--json`, the fields match the messages
 in `api/proto/`: names are stable, and new fields may be added. No command prints a stored secret.
 
+On a terminal, a table that is too wide hides minor columns and names them, wraps long cells, or else prints each row as
+a list. A pipe gets every column, with its layout unchanged. `status` uses colour on a terminal, unless `NO_COLOR` is set.
+
+`holdfast status` is short for `holdfast admin status`.
+
 The spellings of earlier releases keep working: commands without their group, such as `nodes list`, and `class` and `backup`.
 ";
 

@@ -2,19 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::io::IsTerminal;
 
 use api_admin::port::{
     Backend, BackendState, ClusterStatus, NodeStatus, ObjectStat, ReplicaState, Role, Settings,
     SettingsApplied, Token,
 };
 use api_admin::proto::StoredShard;
+use comfy_table::Table;
 use raft::{Clock, SystemClock};
 
-use crate::table::{bytes, span, table, text};
-
-/// Placeholder for an unknown value.
-pub(crate) const UNKNOWN: &str = "-";
+use crate::output;
+pub(crate) use crate::table::UNKNOWN;
+use crate::table::{bytes, full_text, span, table, text, text_with_optional};
 
 /// On a terminal, a longer value of a setting gets a line for each of its items.
 const LONG_VALUE: usize = 40;
@@ -37,7 +36,7 @@ pub(crate) fn status(status: &ClusterStatus, details: &str) -> String {
     );
     // A halted cluster has no node reports.
     if !status.nodes.is_empty() {
-        out += &format!("\n{}\n", nodes(&status.nodes));
+        out += &format!("\n{}\n", full_text(&node_table(&status.nodes)));
     }
     out += details;
     for node in &status.nodes {
@@ -59,6 +58,10 @@ pub(crate) fn status(status: &ClusterStatus, details: &str) -> String {
 }
 
 pub(crate) fn nodes(nodes: &[NodeStatus]) -> String {
+    text_with_optional(&node_table(nodes), &["S3", "CLOCK", "UPTIME"])
+}
+
+fn node_table(nodes: &[NodeStatus]) -> Table {
     let mut table = table(&[
         "NODE",
         "ROLE",
@@ -94,7 +97,7 @@ pub(crate) fn nodes(nodes: &[NodeStatus]) -> String {
         }
         table.add_row(row);
     }
-    text(&table)
+    table
 }
 
 pub(crate) fn tokens(tokens: &[Token]) -> String {
@@ -127,6 +130,12 @@ pub(crate) fn role(role: Role) -> &'static str {
 }
 
 pub(crate) fn backends(backends: &[Backend]) -> String {
+    // Scripts know both sizes as BYTES.
+    let garbage_title = if output::is_terminal() {
+        ">GARBAGE"
+    } else {
+        ">BYTES"
+    };
     let mut table = table(&[
         "BACKEND",
         "KIND",
@@ -134,7 +143,7 @@ pub(crate) fn backends(backends: &[Backend]) -> String {
         ">REPLICAS",
         ">BYTES",
         ">TO DELETE",
-        ">BYTES",
+        garbage_title,
         ">RESERVED",
         ">QUOTA",
         "USABLE FROM",
@@ -168,7 +177,7 @@ pub(crate) fn backends(backends: &[Backend]) -> String {
             names(&backend.unusable_from),
         ]);
     }
-    text(&table)
+    text_with_optional(&table, &["USABLE FROM", "TO DELETE", "RESERVED", "KIND"])
 }
 
 fn quota(backend: &Backend) -> String {
@@ -189,7 +198,7 @@ pub(crate) fn settings(settings: &Settings) -> String {
 
 pub(crate) fn changes(applied: &SettingsApplied) -> String {
     // Scripts get one line per change.
-    let is_terminal = std::io::stdout().is_terminal();
+    let is_terminal = output::is_terminal();
     let mut table = table(&["KEY", "BEFORE", "AFTER", "TAKES EFFECT"]);
     for change in &applied.changes {
         let told = |value: &Option<String>| match value.as_deref().unwrap_or(UNKNOWN) {
@@ -258,7 +267,7 @@ pub(crate) fn object(object: &ObjectStat, shards: &[StoredShard]) -> String {
         }
     }
     if !object.blobs.is_empty() {
-        out = format!("{out}\n{}", text(&table));
+        out = format!("{out}\n{}", text_with_optional(&table, &["PHYSICAL KEY", "BLOB"]));
     }
     out
 }

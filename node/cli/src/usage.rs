@@ -9,6 +9,7 @@ use clap::Args;
 
 use crate::show::UNKNOWN;
 use crate::table::{bytes, csv, moment, table, text};
+use crate::terminal::prose;
 use crate::{AdminError, OutputFormat};
 
 const BAR_WIDTH: usize = 20;
@@ -119,14 +120,18 @@ fn show_backends(backends: &[BackendUsage]) -> String {
             .cost_saved
             .map(|saved| format!("; the cache saved {saved:.2}"));
         let saved = backend.saved.map(|saved| ("saved by cache", Some(saved)));
-        format!(
-            "{}: {} to {}; {} stored{}{}\n\n{}\n\n{}",
+        let heading = format!(
+            "{}: {} to {}; {} stored{}{}",
             backend.name,
             moment(backend.start_ms),
             moment(backend.end_ms),
             bytes(backend.stored_bytes),
             cost.unwrap_or_default(),
             cost_saved.unwrap_or_default(),
+        );
+        format!(
+            "{}\n\n{}\n\n{}",
+            prose(heading),
             text(&budgets),
             traffic_table(
                 "TRAFFIC",

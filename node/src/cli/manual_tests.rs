@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, Command, CommandFactory};
 
+use super::hints::HINTS;
 use super::{Arguments, understood};
 
 /// Strings of the stored formats that look like commands.
@@ -173,17 +174,21 @@ fn collect_pages(folder: &Path, pages: &mut Vec<PathBuf>) {
     }
 }
 
-#[test]
-fn every_command_in_the_manual_parses() {
+fn manual_pages() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut pages = vec![root.join("README.md")];
     collect_pages(&root.join("docs"), &mut pages);
     // This page is generated from the parser, and its headings are synopses.
     pages.retain(|path| !path.ends_with("reference/admin.md"));
+    pages
+}
+
+#[test]
+fn every_command_in_the_manual_parses() {
     let mut parser = Arguments::command();
     let mut accepted = 0;
     let mut mistakes = Vec::new();
-    for path in pages {
+    for path in manual_pages() {
         for result in check(&mut parser, &fs::read_to_string(&path).unwrap()) {
             match result {
                 Ok(()) => accepted += 1,
@@ -196,10 +201,43 @@ fn every_command_in_the_manual_parses() {
 }
 
 #[test]
+fn the_manual_uses_the_spellings_of_the_help() {
+    let parser = Arguments::command();
+    let admin = parser.find_subcommand("admin").unwrap();
+    for path in manual_pages() {
+        let page = fs::read_to_string(&path).unwrap();
+        // Old releases know no other.
+        if page.contains("earlier spelling") {
+            continue;
+        }
+        for words in snippets(&page)
+            .iter()
+            .flat_map(|snippet| shell_commands(&snippet.text))
+        {
+            if let Some([first, name, ..]) = holdfast_arguments(&parser, &words)
+                && first == "admin"
+            {
+                let is_hidden = admin.find_subcommand(name).is_some_and(Command::is_hide_set);
+                assert!(!is_hidden, "{}: {}", path.display(), words.join(" "));
+            }
+        }
+    }
+}
+
+#[test]
+fn every_command_in_a_hint_parses() {
+    let mut parser = Arguments::command();
+    for (.., tip) in HINTS {
+        let expected = vec![Ok(()); tip.matches("`holdfast ").count()];
+        assert_eq!(check(&mut parser, tip), expected, "{tip}");
+    }
+}
+
+#[test]
 fn wrong_commands_are_found() {
     let mut parser = Arguments::command();
     for page in [
-        "Run `holdfast status`.",
+        "Run `holdfast state`.",
         "Run `admin status\n--everything`.",
         "Run `holdfast admin status --timeout soon`.",
         "```sh\nsudo holdfast admin backends drain # cloud\n```",

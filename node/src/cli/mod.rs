@@ -8,7 +8,7 @@
 //! | 1 | refused or failed to start: invalid configuration, port in use, … |
 //! | 2 | usage error |
 //! | 3 | a node failed after it had started serving |
-//! | 4 | `admin`: no node is reachable, or there is no leader |
+//! | 4 | `admin`, `status`: no node is reachable, or there is no leader |
 //! | 5 | fatal error that needs an operator and that a restart cannot fix: node removed, refused, … |
 
 #[cfg(test)]
@@ -16,6 +16,7 @@ pub(crate) mod captured;
 mod demo;
 mod examples;
 mod heal;
+mod hints;
 #[cfg(test)]
 mod manual_tests;
 mod ownership;
@@ -36,11 +37,11 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{ArgGroup, Args, Parser, Subcommand};
 use demo::nodes::{self, NodesError};
 use demo::{Demo, DemoArgs, DemoError, DemoNodeArgs};
 use node_cli::output::write_line;
-use node_cli::{AdminArgs, AdminError};
+use node_cli::{AdminArgs, AdminError, StatusArgs};
 use node_common::human::printable;
 use node_config::{Loaded, Loader, Places, Problems, protection};
 use node_server::pki::PkiError;
@@ -65,7 +66,7 @@ const EXIT_CODES: &str = "\
 `holdfast -config FILE` is short for `holdfast serve --config FILE`.
 
 Exit codes: 0 success or graceful shutdown, 1 refused or failed to start, 2 usage error, 3 a node failed \
-while serving, 4 no node reachable or no leader (`holdfast admin`), 5 the node was removed from its cluster or is \
+while serving, 4 no node reachable or no leader (`admin`, `status`), 5 the node was removed from its cluster or is \
 refused, and a restart will not help.";
 
 /// A clustered S3 gateway: one S3 endpoint, several storage backends behind it.
@@ -123,6 +124,8 @@ enum Command {
     /// For a node that `admin status` reports as out of service after another node was rolled back. The node may be
     /// running. Other damage heals without this command.
     Heal(heal::HealArgs),
+    /// Show cluster health, node status and open problems. Short for `admin status`.
+    Status(StatusArgs),
     /// Inspect and manage a running cluster.
     Admin(AdminArgs),
     /// Exit with 0 if a URL answers 200, for container health checks. The certificate is not verified.
@@ -159,9 +162,10 @@ const NOT_WITH_DIR: [&str; 10] = [
 ];
 
 #[derive(Args)]
+#[command(group = ArgGroup::new("mode").args(["config", "dir", "host"]).required(true).multiple(true))]
 struct ServeArgs {
     /// Configuration file. `-config FILE` is also accepted.
-    #[arg(long, value_name = "FILE", required_unless_present_any = ["host", "dir"])]
+    #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Run a single node in this directory, without a configuration file.
     ///
@@ -246,7 +250,9 @@ impl CommandError {
 pub fn run() -> ExitCode {
     // Files created by this process are private to its user.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
-    let arguments = Arguments::parse_from(understood(std::env::args_os()));
+    let line = understood(std::env::args_os());
+    let arguments =
+        Arguments::try_parse_from(&line).unwrap_or_else(|error| hints::with_tip(error, &line).exit());
     match execute(arguments.command) {
         Ok(code) => code,
         Err(error) => {
@@ -281,6 +287,7 @@ fn exit_at_once(code: u8) -> ! {
 fn execute(command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Admin(arguments) => return Ok(node_cli::admin(arguments)?),
+        Command::Status(arguments) => return Ok(node_cli::admin(arguments.into())?),
         Command::Serve(ServeArgs {
             config: Some(file), ..
         }) => serve::serve(&[], move || Loader::new().file(&file)).map_err(StartError::redacted)?,
@@ -498,6 +505,27 @@ mod tests {
         for wrong in [&["serve"][..], &[], &["-config"], &["a.yaml"]] {
             assert!(parse(wrong).is_err(), "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn serve_alone_names_every_mode() {
+        let message = parse(&["serve"]).err().unwrap().to_string();
+        let (missing, _usage) = message.split_once("Usage:").unwrap();
+        for mode in ["--config", "DIR", "--host"] {
+            assert!(missing.contains(mode), "{message}");
+        }
+    }
+
+    #[test]
+    fn status_takes_the_options_of_admin_status() {
+        let folder = tempfile::tempdir().unwrap();
+        let options = format!("--verbose --json --data-dir {}", folder.path().display());
+        let error = captured::run(&format!("holdfast status {options}")).unwrap_err();
+        assert!(error.contains("no node is running there"), "{error}");
+        assert_eq!(
+            captured::run(&format!("holdfast admin status {options}")),
+            Err(error)
+        );
     }
 
     #[test]

@@ -117,8 +117,10 @@ class Terminal:
         self.host = host
         self.step = step
         self.output = ""
+        self.raw = b""
         self.screen, device = pty.openpty()
-        termios.tcsetwinsize(device, (50, 200))
+        # The samples in the guides are not wrapped.
+        termios.tcsetwinsize(device, (50, 500))
         os.set_blocking(self.screen, False)
         command = [*enter(host.holder), "--mount", "--uts", f"--pid=/proc/{host.holder.pid}/ns/pid_for_children",
                    "env", f"--chdir={host.home}", "setsid", "--ctty", "bash", "-c", SHELL + step.command]
@@ -134,6 +136,7 @@ class Terminal:
         """Returns the output so far, without colours and overwritten progress lines."""
         with contextlib.suppress(OSError):
             while data := os.read(self.screen, 65536):
+                self.raw += data
                 text = (self.output + data.decode(errors="replace")).replace("\r\n", "\n")
                 self.output = re.sub(r"(?m)^.*\r(?=.)|\x1b\[[\d;]*[mK]", "", text)
                 if re.search(r"Type `yes`.*: \Z", self.output):

@@ -130,6 +130,39 @@ class TestOneCluster:
             hosts[0].run(*Section("cluster", "Write a recovery kit").steps)
             yield hosts
 
+    @pytest.mark.parametrize("command", [
+        "status", "backends list", "backends usage", "backends garbage", "buckets list", "buckets show photos",
+        "buckets object stat photos 1.jpg", "buckets history show", "cluster nodes list",
+        "cluster upgrade", "access users list", "keys list", "keys inventory", "jobs"])
+    def test_tables_fit_80_columns(self, hosts: list[Host], command: str) -> None:
+        printed = Terminal(hosts[0], Step(f"stty cols 80; holdfast admin {command}")).finish(code=None)
+        rows = [line for line in printed.splitlines() if "  " in line and "`" not in line]
+        assert rows and "Usage:" not in printed
+        assert max(map(len, rows)) <= 80
+
+    def test_a_pipe_gets_every_column(self, hosts: list[Host]) -> None:
+        titles = "BACKEND KIND STATE REPLICAS BYTES TO DELETE BYTES RESERVED QUOTA USABLE FROM UNUSABLE FROM"
+        hosts[0].run(Step("stty cols 80; holdfast admin backends list | cat", titles))
+
+    def test_status_has_colour_only_on_a_terminal(self, hosts: list[Host]) -> None:
+        for command, has_colour in [("holdfast status", True), ("NO_COLOR=1 holdfast status", False),
+                                    ("holdfast status --json", False), ("holdfast status | cat", False)]:
+            terminal = Terminal(hosts[0], Step(f"TERM=xterm {command}"))
+            assert "node-1" in terminal.finish(code=None)
+            assert (b"\x1b[" in terminal.raw) == has_colour, command
+
+    def test_an_interrupted_drain_continues(self, hosts: list[Host]) -> None:
+        first = hosts[0]
+        first.run(Step("holdfast admin jobs pause drain"))
+        drain = Terminal(first, Step("holdfast admin backends drain node-3 --remove"))
+        drain.expect("...replicas (...) left...")
+        os.write(drain.screen, b"\x03")
+        drain.expect("holdfast: the drain of backend node-3 continues; ...")
+        drain.finish(code=None)
+        assert drain.process.returncode != 0
+        first.run(Step("holdfast admin backends progress", "node-3 remove ..."),
+                  Step("holdfast admin backends cancel node-3; holdfast admin jobs resume drain"))
+
     def test_undelete(self, hosts: list[Host]) -> None:
         (undelete,) = Section("history", "Undo a mistake").steps
         hosts[0].run(Step("sleep 1; before=$(date -u +%FT%TZ); sleep 1"), DELETE_TWO,

@@ -4,9 +4,9 @@ use api_admin::port::ClusterStatus;
 use api_admin::proto::{Assessment, Health, NodeLink};
 use node_common::findings::{Code, sentences};
 
-use super::{ending, survival};
+use super::{NO_PROBLEMS, survival};
 use crate::show;
-use crate::table::{bytes, table, text};
+use crate::table::{bytes, full_text, table};
 
 /// The notes that are printed beside their figures. All others precede the problems.
 const IN_PLACE: &[Code] = &[
@@ -51,7 +51,11 @@ fn findings(status: &ClusterStatus, assessment: Option<&Assessment>) -> String {
             problems.push(problem(found.node.as_deref(), &found.what));
         }
     }
-    ending(notes, problems)
+    if problems.is_empty() {
+        notes.push(NO_PROBLEMS.to_owned());
+    }
+    let lines = notes.into_iter().chain(problems);
+    Vec::from_iter(lines.map(|line| line.replace('\n', " "))).join("\n")
 }
 
 fn headline(health: &Health) -> String {
@@ -129,7 +133,7 @@ fn spaces(health: &Health) -> String {
             if_known(space.other_bytes),
         ]);
     }
-    let mut out = format!("\n{}\n", text(&rows));
+    let mut out = format!("\n{}\n", full_text(&rows));
     for advice in &health.space_advice {
         out += &format!("{advice}\n");
     }
@@ -179,7 +183,7 @@ fn details(health: &Health) -> String {
                 disk.path.clone(),
             ]);
         }
-        out += &format!("\n{}\n", text(&disks));
+        out += &format!("\n{}\n", full_text(&disks));
     }
     out += &spaces(health);
     if !health.links.is_empty() {

@@ -9,10 +9,22 @@ use api_admin::AdminClient;
 use api_admin::port::{ClusterStatus, Problem};
 use api_admin::proto::cluster_client::ClusterClient;
 use api_admin::proto::{GetHealthRequest, Health, StatusFinding};
+use clap::Args;
 use node_common::findings::{Code, sentences};
 use serde::Serialize;
 
+use crate::terminal::Terminal;
 use crate::{AdminError, FAILED, OutputFormat, UNAVAILABLE, output};
+
+/// The last line of both forms, unless there are problems.
+const NO_PROBLEMS: &str = "no problems found";
+
+#[derive(Args)]
+pub(crate) struct Detail {
+    /// Print all tables and details. This is the default unless the output is a terminal.
+    #[arg(long)]
+    verbose: bool,
+}
 
 #[derive(Serialize)]
 struct Report {
@@ -26,14 +38,21 @@ struct Report {
 pub(crate) async fn status(
     node: &mut AdminClient,
     own_problem: Option<String>,
-    is_verbose: bool,
+    detail: Detail,
     form: OutputFormat,
 ) -> Result<ExitCode, AdminError> {
     let mut cluster = ClusterClient::new(node.channel());
     let (status, health) = tokio::join!(node.status(), cluster.get_health(GetHealthRequest::default()));
     let report = Report::new(status?, health.ok().map(tonic::Response::into_inner), own_problem);
-    let is_short = !is_verbose && output::is_terminal();
-    form.write(&report, |report| report.text(is_short))?;
+    if matches!(form, OutputFormat::Tables)
+        && !detail.verbose
+        && let Some(terminal) = Terminal::of_stdout()
+        && let Some(text) = report.short_text(terminal)
+    {
+        output::write_line(&text).map_err(AdminError::Output)?;
+    } else {
+        form.write(&report, Report::full_text)?;
+    }
     Ok(ExitCode::from(report.exit_code()))
 }
 
@@ -57,13 +76,14 @@ impl Report {
         Self { status, health }
     }
 
-    fn text(&self, is_short: bool) -> String {
-        if is_short
-            && let Some(health) = &self.health
-            && let Some(assessment) = &health.assessment
-        {
-            return short::render(&self.status, health, assessment);
-        }
+    /// Already escaped for the terminal. `None` for a node of an earlier release, which sends no assessment.
+    fn short_text(&self, terminal: Terminal) -> Option<String> {
+        let health = self.health.as_ref()?;
+        let assessment = health.assessment.as_ref()?;
+        Some(short::render(&self.status, health, assessment, terminal))
+    }
+
+    fn full_text(&self) -> String {
         full::render(&self.status, self.health.as_ref())
     }
 
@@ -94,21 +114,20 @@ fn survival(health: &Health) -> String {
     )
 }
 
-/// The end of both forms.
-fn ending(mut notes: Vec<String>, problems: Vec<String>) -> String {
-    if problems.is_empty() {
-        notes.push("no problems found".to_owned());
-    }
-    let lines = notes.into_iter().chain(problems);
-    Vec::from_iter(lines.map(|line| line.replace('\n', " "))).join("\n")
-}
-
 #[cfg(test)]
 mod tests {
     use api_admin::port::NodeStatus;
     use api_admin::proto::BackendSpace;
 
     use super::*;
+
+    fn on_terminal(report: &Report, width: usize, has_colour: bool) -> String {
+        report.short_text(Terminal { width, has_colour }).unwrap()
+    }
+
+    fn short_text(report: &Report) -> String {
+        on_terminal(report, 500, false)
+    }
 
     /// Three nodes with a disk each, and no recovery kit. The other response has an outdated problem.
     fn three_nodes(mut findings: Vec<StatusFinding>) -> Report {
@@ -154,7 +173,7 @@ mod tests {
 
     #[test]
     fn a_healthy_status_fits_in_15_lines() {
-        let text = three_nodes(Vec::new()).text(true);
+        let text = on_terminal(&three_nodes(Vec::new()), 80, false);
         assert!(text.lines().count() <= 15, "{text}");
         assert!(text.contains("what fits\nwhat protects\n"), "{text}");
         assert_eq!(text.matches("14 GiB").count(), 3, "{text}");
@@ -168,7 +187,7 @@ mod tests {
         ] {
             let report = three_nodes(vec![finding(code, "two\nlines".to_owned())]);
             assert_eq!(report.exit_code(), exit_code);
-            for text in [report.text(true), report.text(false)] {
+            for text in [short_text(&report), report.full_text()] {
                 assert!(text.starts_with("can survive 1 node failure or 1 backend failure now\n"));
                 let remedy = format!("\n  {}", code.remedy());
                 assert!(text.trim_end_matches(remedy.as_str()).ends_with(ending), "{text}");
@@ -203,15 +222,41 @@ mod tests {
             "! cluster: unreadable; wait [objects-unreadable]",
         ]
         .join("\n");
-        assert!(report.text(true).ends_with(&short), "{}", report.text(true));
-        assert!(report.text(false).ends_with(&full), "{}", report.text(false));
+        assert!(short_text(&report).ends_with(&short), "{}", short_text(&report));
+        assert!(report.full_text().ends_with(&full), "{}", report.full_text());
+    }
+
+    #[test]
+    fn a_terminal_wraps_problems_below_their_mark() {
+        let report = three_nodes(vec![finding(Code::DiskFull, "is full ! ".repeat(30))]);
+        let text = on_terminal(&report, 80, false);
+        assert!(text.lines().all(|line| line.len() <= 80), "{text}");
+        assert_eq!(text.matches("\n!").count(), 1, "{text}");
+        let unwrapped = text.replace("\n    ", " ");
+        assert_eq!(unwrapped.matches("is full").count(), 30, "{text}");
+    }
+
+    #[test]
+    fn colour_marks_findings_but_their_text_stays_escaped() {
+        let report = three_nodes(vec![finding(Code::DiskFull, "\x1b[2J".to_owned())]);
+        let coloured = on_terminal(&report, 80, true);
+        assert!(
+            coloured.contains("\n\x1b[31m! cluster: \\u{1b}[2J [disk-full]\x1b[0m\n"),
+            "{coloured:?}"
+        );
+        assert!(!on_terminal(&report, 80, false).contains('\x1b'));
+        let healthy = on_terminal(&three_nodes(Vec::new()), 80, true);
+        assert!(
+            healthy.ends_with("\x1b[32mno problems found\x1b[0m"),
+            "{healthy:?}"
+        );
     }
 
     #[test]
     fn a_command_in_the_message_is_not_repeated() {
         let command = "`holdfast admin backups recovery-kit FILE`";
         let report = three_nodes(vec![finding(Code::KitOutdated, format!("use {command}"))]);
-        assert!(report.text(true).ends_with("[kit-outdated]"));
+        assert!(short_text(&report).ends_with("[kit-outdated]"));
     }
 
     #[test]
@@ -221,8 +266,12 @@ mod tests {
             Some(Health::default()),
             Some("late".into()),
         );
-        assert_eq!(report.text(true), report.text(false));
-        assert!(report.text(true).ends_with("\n! cluster: late"));
+        let terminal = Terminal {
+            width: 80,
+            has_colour: false,
+        };
+        assert_eq!(report.short_text(terminal), None);
+        assert!(report.full_text().ends_with("\n! cluster: late"));
         assert_eq!(report.exit_code(), UNAVAILABLE);
     }
 }

@@ -4,14 +4,26 @@ use std::collections::BTreeMap;
 
 use api_admin::port::{ClusterStatus, NodeStatus};
 use api_admin::proto::{Assessment, BackendSpace, Health};
+use console::{Color, style};
 use node_common::findings::Code;
 use node_common::findings::groups::{Line, Reported, by_cause};
+use node_common::human::printable;
 
-use super::{ending, survival};
+use super::{NO_PROBLEMS, survival};
 use crate::show::{UNKNOWN, role};
 use crate::table::{bytes, table, text};
+use crate::terminal::{Terminal, wrap};
 
-pub(super) fn render(status: &ClusterStatus, health: &Health, assessment: &Assessment) -> String {
+/// Starts the continuation of a wrapped line. It is deeper than a consequence or a remedy.
+const INDENT: &str = "    ";
+
+/// The result has colours, so it cannot be escaped as a whole. Each part is escaped here instead.
+pub(super) fn render(
+    status: &ClusterStatus,
+    health: &Health,
+    assessment: &Assessment,
+    terminal: Terminal,
+) -> String {
     let leader = status.leader.as_deref().unwrap_or("none");
     let mut summary = vec![
         survival(health),
@@ -21,17 +33,32 @@ pub(super) fn render(status: &ClusterStatus, health: &Health, assessment: &Asses
         ),
     ];
     summary.extend_from_slice(&assessment.summary);
-    let mut sections = vec![summary.join("\n")];
+    let summary = summary.iter().map(|line| paragraph(line, None, terminal));
+    let mut sections = vec![Vec::from_iter(summary).join("\n")];
     if !status.nodes.is_empty() {
-        sections.push(nodes(status, health, assessment));
+        sections.push(printable(&nodes(status, health, assessment)));
     }
-    sections.extend(other_backends(&status.nodes, &health.spaces));
-    sections.push(findings(assessment));
+    sections.extend(
+        other_backends(&status.nodes, &health.spaces)
+            .as_deref()
+            .map(printable),
+    );
+    sections.push(findings(assessment, terminal));
     sections.join("\n\n")
 }
 
+/// Escapes, wraps and colours a message.
+fn paragraph(message: &str, colour: Option<Color>, terminal: Terminal) -> String {
+    let escaped = printable(&message.replace('\n', " "));
+    let wrapped = wrap(&escaped, terminal.width, INDENT).join("\n");
+    match colour {
+        Some(colour) if terminal.has_colour => style(wrapped).fg(colour).force_styling(true).to_string(),
+        _ => wrapped,
+    }
+}
+
 /// The notes, then each cause with its consequences and its remedy below it.
-fn findings(assessment: &Assessment) -> String {
+fn findings(assessment: &Assessment, terminal: Terminal) -> String {
     let reported = assessment.findings.iter().map(|found| Reported {
         code: &found.code,
         is_problem: found.is_problem(),
@@ -40,26 +67,29 @@ fn findings(assessment: &Assessment) -> String {
         what: &found.what,
         remedy: &found.remedy,
     });
-    let mut notes = Vec::new();
-    let mut problems = Vec::new();
-    for group in by_cause(reported) {
-        if !group.is_problem {
-            notes.extend(group.causes.iter().map(describe));
-            continue;
-        }
+    let (problems, notes): (Vec<_>, Vec<_>) =
+        by_cause(reported).into_iter().partition(|group| group.is_problem);
+    let mut paragraphs = Vec::new();
+    let mut add = |message: &str, colour| paragraphs.push(paragraph(message, colour, terminal));
+    for note in notes.iter().flat_map(|group| &group.causes) {
+        add(&describe(note), Some(Color::Yellow));
+    }
+    if problems.is_empty() {
+        add(NO_PROBLEMS, Some(Color::Green));
+    }
+    for group in &problems {
         for cause in &group.causes {
             let scope = if cause.nodes.is_empty() { "cluster: " } else { "" };
-            problems.push(format!("! {scope}{}", describe(cause)));
+            add(&format!("! {scope}{}", describe(cause)), Some(Color::Red));
         }
-        problems.extend(
-            group
-                .consequences
-                .iter()
-                .map(|line| format!("  - {}", describe(line))),
-        );
-        problems.extend(group.remedy.map(|remedy| format!("  {remedy}")));
+        for consequence in &group.consequences {
+            add(&format!("  - {}", describe(consequence)), None);
+        }
+        if let Some(remedy) = group.remedy {
+            add(&format!("  {remedy}"), None);
+        }
     }
-    ending(notes, problems)
+    paragraphs.join("\n")
 }
 
 fn describe(line: &Line<'_>) -> String {

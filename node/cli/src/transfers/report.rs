@@ -4,7 +4,7 @@ use api_admin::proto::{Transfer, TransferName, TransferOptions, TransferRequest,
 use serde::Serialize;
 
 use crate::AdminError;
-use crate::table::{bytes, span, table, text};
+use crate::table::{bytes, span, table, text_with_optional};
 
 /// A `TransferStatus` in the flat form of `--json`.
 #[derive(Debug, Default, Serialize)]
@@ -191,7 +191,7 @@ pub(crate) fn show(reports: &[Report]) -> String {
                 .chain([report.notes().join(", ")]),
         );
     }
-    text(&table)
+    text_with_optional(&table, &["KIND", "STORE"])
 }
 
 #[cfg(test)]

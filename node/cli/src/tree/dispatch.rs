@@ -18,26 +18,30 @@ use crate::transfers::TransfersCommand;
 use crate::{AdminArgs, AdminError, OutputFormat, jobs, machines, object, placement, settings, show, status};
 
 pub(crate) async fn execute(transport: &Transport, arguments: AdminArgs) -> Result<ExitCode, AdminError> {
-    let form = if arguments.json {
+    let form = if arguments.options.json {
         OutputFormat::Json
     } else {
         OutputFormat::Tables
     };
-    let timeout = arguments.timeout;
+    let timeout = arguments.options.timeout;
     let command = AdminCommand::from(arguments.command);
     let handles_expiry = matches!(
         command,
-        AdminCommand::Status { .. } | AdminCommand::Cluster(ClusterCommand::RenewCertificate { .. })
+        AdminCommand::Status(_) | AdminCommand::Cluster(ClusterCommand::RenewCertificate { .. })
     );
     if !handles_expiry && let Some(warning) = transport.expiry_warning() {
         eprintln!("holdfast: warning: {warning}");
     }
     let open = || transport.open();
     match command {
-        AdminCommand::Status { verbose } => {
-            return status::status(&mut open().await?, transport.expiry_warning(), verbose, form).await;
+        AdminCommand::Status(detail) => {
+            return status::status(&mut open().await?, transport.expiry_warning(), detail, form).await;
         }
-        AdminCommand::Cluster(command) => command.run(&arguments.node, transport, timeout, form).await?,
+        AdminCommand::Cluster(command) => {
+            command
+                .run(&arguments.options.node, transport, timeout, form)
+                .await?;
+        }
         AdminCommand::Backends(command) => command.at(&mut open().await?, timeout, form).await?,
         AdminCommand::Classes(command) => command.at(&open().await?, form).await?,
         AdminCommand::Buckets(BucketsGroup::Buckets(command)) => command.at(&open().await?, form).await?,

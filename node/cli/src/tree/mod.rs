@@ -25,6 +25,12 @@ use crate::upgrade::UpgradeArgs;
 use crate::watch::WatchArgs;
 use crate::{classes, disks, explain, history, keys, machines, placement, sign_on, transfers, usage, users};
 
+const BACKENDS_FOOTER: &str =
+    "For a backend's settings that `set` lacks, use `holdfast admin cluster settings edit`.";
+const BUCKETS_FOOTER: &str = "Create and delete buckets with an S3 client. To set a bucket's quota or number of \
+                              replicas, use `holdfast admin cluster settings edit`.";
+const BACKUPS_FOOTER: &str = "To restore a backup, run `holdfast restore` on a stopped node.";
+
 #[derive(Subcommand)]
 pub(crate) enum AnySpelling {
     #[command(flatten)]
@@ -36,22 +42,18 @@ pub(crate) enum AnySpelling {
 #[derive(Subcommand)]
 pub(crate) enum AdminCommand {
     /// Show cluster health, node status and open problems.
-    Status {
-        /// Print all tables and details. This is the default unless the output is a terminal.
-        #[arg(long)]
-        verbose: bool,
-    },
+    Status(crate::status::Detail),
     /// Manage nodes, settings, upgrades, sites and admin connections, and trace requests.
     #[command(subcommand)]
     Cluster(ClusterCommand),
     /// Manage disks and providers, and show their usage.
-    #[command(subcommand)]
+    #[command(subcommand, after_help = BACKENDS_FOOTER)]
     Backends(BackendsGroup),
     /// Manage storage classes and erasure coding.
     #[command(subcommand, alias = "class")]
     Classes(classes::ClassCommand),
     /// Manage buckets and their history, and inspect objects.
-    #[command(subcommand)]
+    #[command(subcommand, after_help = BUCKETS_FOOTER)]
     Buckets(BucketsGroup),
     /// Bring back deleted or overwritten objects, or a deleted bucket. Shows a preview and asks first. Copies no bytes,
     /// can be interrupted and repeated, and prints the command that undoes it. Exits with 1 if it skips an object.
@@ -73,7 +75,7 @@ pub(crate) enum AdminCommand {
     /// Show, pause and run background jobs.
     Jobs(JobsArgs),
     /// Back up metadata and keys, and finish a recovery.
-    #[command(subcommand)]
+    #[command(subcommand, after_help = BACKUPS_FOOTER)]
     Backups(BackupsGroup),
 }
 
@@ -85,7 +87,7 @@ pub(crate) enum ClusterCommand {
     /// Show, edit or replace the cluster settings.
     #[command(subcommand)]
     Settings(SettingsCommand),
-    /// Pair this cluster with a second site, and switch between them. `holdfast admin site` is short for this.
+    /// Pair this cluster with a second site, and switch between them.
     #[command(subcommand)]
     Site(crate::site::SiteCommand),
     /// Show the active feature level, the levels each node supports, and which nodes block the next level.
@@ -158,8 +160,7 @@ pub(crate) enum StorageCommand {
 pub(crate) enum BucketsGroup {
     #[command(flatten)]
     Buckets(BucketsCommand),
-    /// Show and set how long deleted objects stay recoverable, or erase a key. `holdfast admin history` is short for
-    /// this.
+    /// Show and set how long deleted objects stay recoverable, or erase a key.
     #[command(subcommand)]
     History(history::HistoryCommand),
     /// Replicate buckets to a second site, and fail over.

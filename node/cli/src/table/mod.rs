@@ -1,8 +1,17 @@
 //! Borderless text tables and CSV.
 
+mod fit;
+
+use std::io::{self, IsTerminal};
+
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 pub(crate) use node_common::human::{bytes, counted, moment, span};
+
+use crate::terminal::Terminal;
+
+/// Placeholder for an unknown value.
+pub(crate) const UNKNOWN: &str = "-";
 
 /// Spaces between two columns.
 const GAP: u16 = 2;
@@ -23,8 +32,22 @@ pub(crate) fn table(titles: &[&str]) -> Table {
     table
 }
 
-/// The table as text, without spaces at the ends of its lines.
+/// The table as text, without spaces at the ends of its lines. On a terminal, it is fitted to the width.
 pub(crate) fn text(table: &Table) -> String {
+    text_with_optional(table, &[])
+}
+
+/// Like [`text`], but a narrow terminal may hide the columns with these titles, starting with the first.
+pub(crate) fn text_with_optional(table: &Table, optional: &[&str]) -> String {
+    match Terminal::of_stdout() {
+        // Previews go to standard error, which may be redirected by itself.
+        Some(terminal) if io::stderr().is_terminal() => fit::fit(table, optional, terminal.width),
+        _ => full_text(table),
+    }
+}
+
+/// The table as a pipe gets it, whatever its width.
+pub(crate) fn full_text(table: &Table) -> String {
     table.trim_fmt()
 }
 

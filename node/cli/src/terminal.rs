@@ -1,0 +1,88 @@
+//! The width and colours of the terminal, and word wrapping.
+
+use console::{Term, measure_text_width};
+
+use crate::output;
+
+/// Assumed if the terminal reports no size.
+const DEFAULT_WIDTH: usize = 80;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Terminal {
+    pub(crate) width: usize,
+    pub(crate) has_colour: bool,
+}
+
+impl Terminal {
+    /// `None` if standard output is a pipe or a file.
+    pub(crate) fn of_stdout() -> Option<Self> {
+        if !output::is_terminal() {
+            return None;
+        }
+        let term = Term::stdout();
+        let size = term.size_checked();
+        Some(Self {
+            width: size.map_or(DEFAULT_WIDTH, |(_, columns)| columns.into()),
+            // False if `NO_COLOR` is set, or if `TERM` is unset or `dumb`.
+            has_colour: term.features().colors_supported(),
+        })
+    }
+}
+
+/// Wraps sentences on a terminal, and leaves them as they are for a pipe.
+pub(crate) fn prose(text: String) -> String {
+    match Terminal::of_stdout() {
+        Some(terminal) => wrap(&text, terminal.width, "").join("\n"),
+        None => text,
+    }
+}
+
+/// Splits a line at its spaces. A command in backticks is one word, so that it can be copied after wrapping.
+pub(crate) fn words(line: &str) -> impl Iterator<Item = &str> {
+    let mut is_quoted = false;
+    line.split(move |character: char| {
+        is_quoted ^= character == '`';
+        character == ' ' && !is_quoted
+    })
+}
+
+/// Breaks each line of `text` between words, and starts the continuations with `indent`. A word that is longer than
+/// `width` stays whole.
+pub(crate) fn wrap(text: &str, width: usize, indent: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+    for paragraph in text.split('\n') {
+        let mut words = words(paragraph);
+        let mut line = words.next().unwrap_or_default().to_owned();
+        for word in words {
+            let fits = measure_text_width(&line) + 1 + measure_text_width(word) <= width;
+            if fits || line.trim().is_empty() {
+                line.push(' ');
+            } else {
+                lines.push(std::mem::replace(&mut line, indent.to_owned()));
+            }
+            line.push_str(word);
+        }
+        lines.push(line);
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_break_only_between_words() {
+        assert_eq!(wrap("  one two three", 9, "> "), ["  one two", "> three"]);
+        assert_eq!(wrap("a overlong b", 4, ""), ["a", "overlong", "b"]);
+        assert_eq!(wrap("a  b\n\nc", 4, ""), ["a  b", "", "c"]);
+    }
+
+    #[test]
+    fn a_command_stays_on_one_line() {
+        assert_eq!(
+            wrap("run `jobs run scrub`, then wait", 12, ""),
+            ["run", "`jobs run scrub`,", "then wait"]
+        );
+    }
+}

@@ -1,0 +1,180 @@
+//! Names the right command when a user guesses one that does not exist.
+
+use std::ffi::OsString;
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Command, CommandFactory};
+
+use super::Arguments;
+
+/// The last word that was understood, the guesses that may follow it, and the tip.
+pub(super) const HINTS: &[(&str, &[&str], &str)] = &[
+    (
+        "admin",
+        &["config", "configure"],
+        "use `holdfast admin cluster settings show`, or `holdfast admin cluster settings edit`",
+    ),
+    ("admin", &["repair"], "use `holdfast admin jobs run repair`"),
+    ("admin", &["scrub"], "use `holdfast admin jobs run scrub`"),
+    (
+        "admin",
+        &["restore"],
+        "use `holdfast admin undelete` for objects, or `holdfast restore` for a lost cluster",
+    ),
+    (
+        "backups",
+        &["restore"],
+        "use `holdfast restore`, on a stopped node",
+    ),
+    ("backends", &["create"], "use `holdfast admin backends add`"),
+    (
+        "backends",
+        &["quota", "budget", "edit", "update"],
+        "use `holdfast admin backends set`",
+    ),
+    (
+        "buckets",
+        &["create", "add"],
+        "create buckets with an S3 client: `aws s3 mb s3://NAME`",
+    ),
+    (
+        "buckets",
+        &["delete", "remove"],
+        "delete buckets with an S3 client: `aws s3 rb s3://NAME`",
+    ),
+    (
+        "buckets",
+        &["quota"],
+        "run `holdfast admin cluster settings edit`, and set `quota_bytes` in the bucket's entry under `buckets`",
+    ),
+    (
+        "keys",
+        &["create", "add"],
+        "use `holdfast admin access access-keys create` for an S3 access key, or `holdfast admin keys named create` \
+         for an SSE-KMS key",
+    ),
+    ("access", &["keys"], "use `holdfast admin access access-keys`"),
+    (
+        "access-keys",
+        &["add"],
+        "use `holdfast admin access access-keys create`",
+    ),
+    ("users", &["add"], "use `holdfast admin access users create`"),
+    ("users", &["remove"], "use `holdfast admin access users delete`"),
+    ("roles", &["create"], "use `holdfast admin access roles add`"),
+    ("issuers", &["create"], "use `holdfast admin access issuers add`"),
+    ("disks", &["create"], "use `holdfast admin backends disks add`"),
+    (
+        "targets",
+        &["create"],
+        "use `holdfast admin cluster settings targets add`",
+    ),
+    ("nodes", &["add"], "use `holdfast admin cluster nodes invite`"),
+];
+
+/// If a tip applies to the unknown command in `line`, it replaces clap's list of commands with similar names.
+pub(super) fn with_tip(mut error: clap::Error, line: &[OsString]) -> clap::Error {
+    if error.kind() == ErrorKind::InvalidSubcommand
+        && let Some(ContextValue::String(guess)) = error.get(ContextKind::InvalidSubcommand)
+        && let Some(tip) = tip(guess, line)
+    {
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+    error
+}
+
+fn tip(guess: &str, line: &[OsString]) -> Option<String> {
+    let mut parser = Arguments::command().ignore_errors(true);
+    let matches = parser.try_get_matches_from_mut(line).ok()?;
+    let understood = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
+    if let Some((parent, _)) = understood.last() {
+        return listed_tip(parent, guess);
+    }
+    // The first word is unknown, so `admin` may be missing before it.
+    let path = path_to(parser.find_subcommand("admin")?, guess);
+    path.map(|path| format!("use `holdfast admin {path}`"))
+        .or_else(|| listed_tip("admin", guess))
+}
+
+fn listed_tip(parent: &str, guess: &str) -> Option<String> {
+    let hint = HINTS
+        .iter()
+        .find(|(name, guesses, _)| *name == parent && guesses.contains(&guess));
+    hint.map(|(.., tip)| (*tip).to_owned())
+}
+
+/// How the help spells a command of `admin`. It lists the hidden ones within a group.
+fn path_to(admin: &Command, name: &str) -> Option<String> {
+    let command = admin.find_subcommand(name)?;
+    if !command.is_hide_set() {
+        return Some(command.get_name().to_owned());
+    }
+    let group = admin
+        .get_subcommands()
+        .find(|group| !group.is_hide_set() && group.find_subcommand(name).is_some())?;
+    Some(format!("{} {name}", group.get_name()))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    fn message(typed: &str) -> String {
+        let line: Vec<_> = format!("holdfast {typed}")
+            .split(' ')
+            .map(OsString::from)
+            .collect();
+        let error = Arguments::try_parse_from(&line).err().expect(typed);
+        let error = with_tip(error, &line);
+        assert_eq!(error.exit_code(), 2, "{typed}");
+        error.to_string()
+    }
+
+    #[test]
+    fn a_guess_gets_one_tip_with_the_right_command() {
+        for (typed, expected) in [
+            ("admin buckets quota photos", "cluster settings edit"),
+            ("admin buckets create photos", "aws s3 mb"),
+            ("admin --data-dir keys buckets delete photos", "aws s3 rb"),
+            ("admin keys create", "access access-keys create"),
+            ("admin access keys create", "access access-keys"),
+            ("admin backups restore", "`holdfast restore`"),
+            ("admin repair", "jobs run repair"),
+            ("admin config", "cluster settings"),
+            ("admin access users add ann", "users create"),
+            ("admin users add ann", "users create"),
+            ("backends list", "`holdfast admin backends`"),
+            ("nodes list", "`holdfast admin cluster nodes`"),
+            ("scrub", "jobs run scrub"),
+        ] {
+            let message = message(typed);
+            assert!(message.contains(expected), "{typed}: {message}");
+            assert_eq!(message.matches("tip:").count(), 1, "{typed}: {message}");
+        }
+    }
+
+    #[test]
+    fn a_misspelling_keeps_the_similar_command() {
+        assert!(message("admin bukets").contains("'buckets'"));
+    }
+
+    #[test]
+    fn no_hint_is_for_a_missing_group_or_an_existing_command() {
+        let root = Arguments::command();
+        let mut commands = vec![&root];
+        let mut next = 0;
+        while let Some(&command) = commands.get(next) {
+            commands.extend(command.get_subcommands());
+            next += 1;
+        }
+        for (parent, guesses, _) in HINTS {
+            let group = commands.iter().find(|command| command.get_name() == *parent);
+            for guess in *guesses {
+                assert!(group.expect(parent).find_subcommand(guess).is_none(), "{guess}");
+            }
+        }
+    }
+}
