@@ -2,10 +2,10 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use clap::CommandFactory;
+use clap::{Command, CommandFactory};
 use http::{StatusCode, Uri};
 use http_body_util::Empty;
 use hyper_util::client::legacy::Client;
@@ -110,9 +110,24 @@ impl ServerCertVerifier for AnyCertificate {
 }
 
 pub(super) fn completions(shell: clap_complete::Shell) -> io::Result<()> {
+    // clap takes only static names.
+    static PARSER: LazyLock<Command> = LazyLock::new(Arguments::command);
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Arguments::command(), "holdfast", &mut script);
+    clap_complete::generate(shell, &mut without_hidden(&PARSER), "holdfast", &mut script);
     node_cli::output::write_line(String::from_utf8_lossy(&script).trim_end())
+}
+
+/// Copies what completion needs, because its generators offer hidden commands too and clap cannot remove one. The `help`
+/// subcommands are left out as well: each repeats the whole tree below it.
+fn without_hidden(command: &'static Command) -> Command {
+    let listed = command.get_subcommands().filter(|below| !below.is_hide_set());
+    Command::new(command.get_name())
+        .about(command.get_about().cloned().unwrap_or_default())
+        .version(command.get_version())
+        .args(command.get_arguments())
+        .groups(command.get_groups())
+        .subcommands(listed.map(without_hidden))
+        .disable_help_subcommand(true)
 }
 
 pub(super) fn man(folder: &Path) -> Result<(), Error> {
@@ -129,6 +144,30 @@ mod tests {
     use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
     use super::*;
+
+    #[test]
+    fn completions_offer_only_listed_commands() {
+        let (result, script) = node_cli::output::capture(|| completions(clap_complete::Shell::Bash));
+        result.unwrap();
+        let offered = |marker: &str| -> Vec<&str> {
+            let mut lists = script
+                .lines()
+                .filter_map(|line| line.trim().strip_prefix("opts="));
+            let list = lists.find(|list| list.contains(marker)).expect(marker);
+            list.trim_matches('"').split(' ').collect()
+        };
+        let top = offered(" admin ");
+        assert!(
+            top.contains(&"--version") && !top.contains(&"demo-node"),
+            "{top:?}"
+        );
+        let admin = offered(" undelete ");
+        assert!(
+            admin.contains(&"cluster") && !admin.contains(&"site"),
+            "{admin:?}"
+        );
+        assert!(offered(" site ").contains(&"--json"));
+    }
 
     #[test]
     fn readiness_falls_back_to_tls() {
