@@ -148,6 +148,26 @@ impl ReadCache {
         Some(CachedRange { bytes, is_hit: true })
     }
 
+    /// The bytes of `key` if entries in memory cover it that are aligned blocks of `length` bytes, as read-ahead loads
+    /// them. `size` is that of the blob.
+    pub(super) fn in_blocks(&self, key: &CacheKey, size: u64, length: u64) -> Option<CachedRange> {
+        let mut slices = Vec::new();
+        for index in key.range.start / length..key.range.end.div_ceil(length) {
+            let range = index * length..size.min((index + 1) * length);
+            let from = key.range.start.saturating_sub(range.start) as usize;
+            let to = (key.range.end.min(range.end) - range.start) as usize;
+            let block = self.memory.get(&CacheKey { range, ..*key })?;
+            slices.push(block.slice(from..to));
+        }
+        let bytes = match slices.as_slice() {
+            [] => return None,
+            [only] => only.clone(),
+            several => self.alive.try_take(key.weight())?.attach(several.concat().into()),
+        };
+        metrics::counter!(names::CACHE_HITS).increment(1);
+        Some(CachedRange { bytes, is_hit: true })
+    }
+
     /// Loads an entry with `fill`, once for all concurrent callers. `None` if that fails or there is no memory for it.
     pub(crate) async fn load<F: Future<Output = Option<Filled>> + Send>(
         &self,

@@ -41,7 +41,10 @@ impl BlobReader {
         };
 
         // Look in memory, and otherwise let the cache load the range through a second stream.
-        let mut cached = cache.in_memory(&key, size);
+        let block = self.backends.extra_requests().sizes().read_ahead_block;
+        let mut cached = cache
+            .in_memory(&key, size)
+            .or_else(|| cache.in_blocks(&key, size, block));
         if cached.is_none() {
             let chunks = Box::new(self.open(
                 PieceRead {
