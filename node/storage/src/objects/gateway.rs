@@ -30,6 +30,7 @@ use super::permissions::granted::Access;
 use super::permissions::owners::Owners;
 use super::reads::body::ObjectBody;
 use super::reads::read::ObjectHandle;
+use super::reads::successive::ReadAheadTable;
 use super::writes::lock_clock::LockClock;
 use crate::keys::BucketKeys;
 use crate::metadata::{Barrier, Metadata, RequestView};
@@ -83,6 +84,7 @@ pub struct Gateway {
     pub(super) documents: Arc<DocumentCache>,
     pub(crate) rules: Arc<RuleCache>,
     pub(crate) lock_clock: Arc<LockClock>,
+    pub(super) read_ahead: Arc<ReadAheadTable>,
 }
 
 impl Gateway {
@@ -95,6 +97,7 @@ impl Gateway {
             documents: Arc::default(),
             rules: Arc::default(),
             lock_clock: Arc::default(),
+            read_ahead: Arc::default(),
         }
     }
 

@@ -158,6 +158,13 @@ impl UserBudget {
         is_spare.then(|| self.share.memory.try_take(bytes))?
     }
 
+    /// Takes `bytes` only if two thirds of the whole budget stay free, so that read-ahead alone does not prevent the
+    /// other uses of spare memory.
+    pub(super) fn take_for_read_ahead(&self, bytes: u64) -> Option<Taken> {
+        let is_spare = self.whole.in_use() + bytes <= self.whole.size() / 3;
+        is_spare.then(|| self.share.memory.try_take(bytes))?
+    }
+
     /// Takes so many bytes.
     ///
     /// # Errors

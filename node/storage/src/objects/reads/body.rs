@@ -25,6 +25,7 @@ use raft_types::records::{BlobRecord, Content};
 
 use self::ahead::PrefetchedPiece;
 use self::parallel::ParallelRanges;
+use super::successive::{self, ReadAheadTable};
 use crate::keys::{BucketKeys, KeySet};
 use crate::metadata::ReadGuard;
 use crate::metadata::{Metadata, RequestView};
@@ -42,7 +43,7 @@ const READ_AHEAD: (usize, usize) = (4, 16);
 const READ_AHEAD_BYTES: u64 = 256 << 20;
 
 /// Chunks are not longer than this power of two.
-const MOST_CHUNK_LOG2: u32 = 20;
+pub(super) const MOST_CHUNK_LOG2: u32 = 20;
 
 /// What a connection takes of an answer before its client does.
 const UNSENT: u64 = 128 << 10;
@@ -70,6 +71,8 @@ pub struct ContentSource {
     pub size: u64,
     /// Whether the read cache may be used. Jobs bypass it.
     pub(crate) may_cache: bool,
+    pub(super) user: Arc<str>,
+    pub(super) read_ahead: Arc<ReadAheadTable>,
 }
 
 /// The bytes of one read. An error ends it.
@@ -163,7 +166,7 @@ impl ObjectBody {
             is_stepwise: false,
             has_floor: false,
             current: None,
-            left: range,
+            left: range.clone(),
         };
         reading.look_up(view).await?;
         let needed = reading.memory_for(length);
@@ -171,7 +174,18 @@ impl ObjectBody {
         let is_download = length > SHORT_READ && reading.source.is_for_client();
         let socket = if is_download { SOCKET } else { 0 };
         let reserved = floor.unwrap_or(needed).min(needed) + socket;
-        let memory = Some(reading.source.budget.take(reserved).await?);
+        let memory = reading.source.budget.take(reserved).await?;
+        if floor.is_none() && successive::applies(&reading.source, &reading.pieces, &range) {
+            let read = successive::read(&mut reading.source, view, &reading.pieces, range);
+            if let Some(chunks) = Box::pin(read).await {
+                return Ok(Self::streamed(
+                    stream::iter(chunks).map(Ok).boxed(),
+                    length,
+                    memory,
+                ));
+            }
+        }
+        let memory = Some(memory);
         if let Some(floor) = floor {
             reading.has_floor = true;
             let loan = reading.source.budget.loan(needed.saturating_sub(floor));
@@ -398,7 +412,7 @@ impl Reading {
 
 impl ContentSource {
     /// Whether a client sets the pace of the read, unlike that of a job or a copy.
-    fn is_for_client(&self) -> bool {
+    pub(super) fn is_for_client(&self) -> bool {
         self.may_cache && !self.budget.is_prepaid
     }
 

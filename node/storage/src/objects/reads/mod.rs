@@ -6,3 +6,4 @@ pub(super) mod find;
 pub(super) mod list;
 pub(super) mod past;
 pub(super) mod read;
+pub(super) mod successive;

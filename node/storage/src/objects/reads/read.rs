@@ -210,6 +210,8 @@ impl Gateway {
             first: None,
             size: record.size,
             may_cache: true,
+            user: Arc::clone(user),
+            read_ahead: Arc::clone(&self.read_ahead),
         }
     }
 }
