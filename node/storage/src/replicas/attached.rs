@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use node_backend::breaker::{Breaker, Circuit, CircuitState};
 use node_backend::identity::{Identity, Verdict, read_identity};
+use node_backend::request_clock::RequestClock;
 use node_backend::s3::ProviderResponse;
 use node_backend::{Backend, BackendKey, ErrorKind, Guard, KeyError, KeyPrefix, Operation};
 use node_common::MinSpread;
@@ -157,10 +158,10 @@ impl AttachedBackend {
         }
     }
 
-    /// Records the time from a get to its successful response.
-    pub(super) fn time_read(&self, time: Duration) {
+    /// Records the time from a get to its successful response. Only `time` includes the wait for a connection.
+    pub(super) fn time_read(&self, time: Duration, clock: &RequestClock) {
         self.was_denied.store(false, Ordering::Relaxed);
-        self.response_times.record(time);
+        self.response_times.record(time.min(clock.elapsed()));
         self.provider.lock().time_read(time);
     }
 

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use node_backend::request_clock::RequestClock;
 use parking_lot::Mutex;
 
 /// Reads that pay for one hedge.
@@ -34,7 +35,7 @@ impl HedgeBudget {
     }
 }
 
-/// A backend's recent times from a get to its response.
+/// A backend's recent times from a request to its response, without waits for a connection.
 #[derive(Debug, Default)]
 pub(crate) struct ResponseTimes(Mutex<VecDeque<Duration>>);
 
@@ -45,15 +46,14 @@ impl ResponseTimes {
         times.push_front(time);
     }
 
-    /// Completes when a get that starts now is slower than the 95th percentile, and `pay` has succeeded.
-    pub(super) async fn until_hedge(&self, pay: impl Fn() -> bool) {
-        let began = tokio::time::Instant::now();
+    /// Completes when the get that `clock` times is slower than the 95th percentile, and `pay` has succeeded.
+    pub(super) async fn until_hedge(&self, clock: &RequestClock, pay: impl Fn() -> bool) {
         // Fast backends answer before the percentile has to be computed.
         tokio::time::sleep(MIN_DELAY).await;
         let Some(delay) = self.p95().map(|p95| p95.max(MIN_DELAY)) else {
             return std::future::pending().await;
         };
-        tokio::time::sleep_until(began + delay).await;
+        clock.until_late(delay).await;
         // Reads that are only slightly late use up the budget, so one that has stalled keeps asking.
         while !pay() {
             tokio::time::sleep(delay).await;

@@ -7,6 +7,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, select_all};
 use node_backend::limit::response_time;
 use node_backend::meter::{charged_as_caller, cost};
+use node_backend::request_clock::RequestClock;
 use node_backend::{ByteRange, GetOptions, Operation, ReadBody, Taken};
 use node_common::names;
 use raft_types::ids::BackendId;
@@ -22,6 +23,7 @@ use crate::replicas::read::hedge::HedgeBudget;
 struct PendingGet {
     replica: Replica,
     sent_at: Instant,
+    clock: RequestClock,
     can_step: bool,
     response: BoxFuture<'static, Result<GetResponse, ReplicaError>>,
 }
@@ -30,15 +32,21 @@ struct PendingGet {
 type GetResponse = (ReadBody, Option<Taken>);
 
 impl BlobReader {
-    /// Completes when a get that is sent to `first` now should also be sent to `second`. `bytes` is the length of
+    /// Completes when the get that `clock` times at `first` should also be sent to `second`. `bytes` is the length of
     /// the second get. If it is `None`, lateness is no reason to hedge, and only a disk that is found slow is.
-    async fn until_hedge(&self, first: BackendId, second: Option<&Replica>, bytes: Option<u64>) {
+    async fn until_hedge(
+        &self,
+        first: BackendId,
+        clock: &RequestClock,
+        second: Option<&Replica>,
+        bytes: Option<u64>,
+    ) {
         if let Some(attached) = self.backends.get(first)
             && let Some(second) = second
             && self.is_healthy(second)
         {
             match bytes {
-                Some(bytes) => self.until_late(&attached, &[second.backend], bytes).await,
+                Some(bytes) => self.until_late(&attached, clock, &[second.backend], bytes).await,
                 None => attached.condition.until_slow().await,
             }
             return metrics::counter!(names::READ_HEDGES).increment(1);
@@ -46,17 +54,23 @@ impl BlobReader {
         std::future::pending::<()>().await;
     }
 
-    /// Completes when a get that is sent to `attached` now should be hedged with a get of `bytes` from each of
+    /// Completes when the get that `clock` times at `attached` should be hedged with a get of `bytes` from each of
     /// `others`. Hedges never spend the last quarter of a monthly budget. A disk that is found slow is hedged
     /// regardless of budgets.
-    pub(crate) async fn until_late(&self, attached: &AttachedBackend, others: &[BackendId], bytes: u64) {
+    pub(crate) async fn until_late(
+        &self,
+        attached: &AttachedBackend,
+        clock: &RequestClock,
+        others: &[BackendId],
+        bytes: u64,
+    ) {
         let Some(budget) = &self.hedges else {
             return attached.condition.until_slow().await;
         };
         let affords = |id: &BackendId| self.backends.affords_retry(*id, cost(Operation::Get, bytes));
         let pay = || others.iter().all(affords) && budget.withdraw(others.len() as u32);
         tokio::select! {
-            () = attached.response_times.until_hedge(pay) => {}
+            () = attached.response_times.until_hedge(clock, pay) => {}
             () = attached.condition.until_slow() => {}
         }
     }
@@ -84,7 +98,10 @@ impl PieceStream {
             };
 
             // Wait for a response, or add the hedge when it is due.
-            let hedge = self.reader.until_hedge(gets[0].replica.backend, second, bytes);
+            let clock = gets[0].clock.clone();
+            let hedge = self
+                .reader
+                .until_hedge(gets[0].replica.backend, &clock, second, bytes);
             let hedge = Self::once_claimed(self.claim.clone(), hedge);
             let first = select_all(gets.iter_mut().map(|get| &mut get.response))
                 .map(|(result, index, _)| (result, index));
@@ -156,17 +173,22 @@ impl PieceStream {
         let options = GetOptions {
             range: ByteRange::new(range.start, range.end - range.start),
         };
+        let clock = RequestClock::start();
+        let timed = clock.clone();
         let response = Box::pin(async move {
             let (attached, key) = located?;
             let memory = reserve_source(share, frames).await?;
-            let (download, time) = response_time(attached.backend.get(&key, options)).await;
+            let (download, time) = timed
+                .scope(response_time(attached.backend.get(&key, options)))
+                .await;
             let body = download?.body;
-            attached.time_read(time);
+            attached.time_read(time, &timed);
             Ok((body, memory))
         });
         PendingGet {
             replica,
             sent_at: Instant::now(),
+            clock,
             can_step,
             response,
         }

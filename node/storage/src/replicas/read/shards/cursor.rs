@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use node_backend::limit::{preemptible, response_time};
 use node_backend::meter::charged_as_caller;
+use node_backend::request_clock::RequestClock;
 use node_backend::{ByteRange, Download, Error, ErrorKind, GetOptions, Operation, ReadBody, Result};
 use node_crypto::shard::{BLOCK_LEN, STORED_BLOCK_LEN, ShardLayout};
 use tokio::sync::oneshot;
@@ -23,6 +24,8 @@ pub struct ShardCursor {
     file: ShardFile,
     /// The get that has been sent. It yields `None` if it was preempted.
     response: Option<JoinHandle<Option<Result<Download>>>>,
+    /// Times the latest get.
+    pub(super) clock: RequestClock,
     /// An early get stays preemptible until this is dropped.
     unclaimed: Option<oneshot::Sender<()>>,
     is_open: bool,
@@ -50,6 +53,7 @@ impl ShardCursor {
             layout,
             file,
             response: None,
+            clock: RequestClock::start(),
             unclaimed: None,
             is_open: false,
             body: ReadBody::from_bytes(Bytes::new()),
@@ -64,11 +68,14 @@ impl ShardCursor {
         let attached = self.file.attached.clone();
         let key = self.file.key.clone();
         let range = ByteRange::new(self.offset, self.requested);
+        let clock = self.clock.clone();
+        clock.restart();
         async move {
-            let (download, time) = response_time(backend.get(&key, GetOptions { range })).await;
+            let get = backend.get(&key, GetOptions { range });
+            let (download, time) = clock.scope(response_time(get)).await;
             let download = download?;
             if let Some(attached) = attached {
-                attached.time_read(time);
+                attached.time_read(time, &clock);
             }
             Ok(download)
         }

@@ -39,10 +39,11 @@ impl ShardStream {
                 .filter_map(|&position| Some(self.candidates[position].file.attached.as_ref()?.id))
                 .collect();
             let bytes = segment.left.end - segment.left.start;
+            let clock = segment.cursors[segment.opened].1.clock.clone();
             let is_slow = tokio::select! {
                 biased;
                 opened = segment.open_next() => opened.map(|()| false)?,
-                () = reader.until_late(&attached, &backends, bytes) => true,
+                () = reader.until_late(&attached, &clock, &backends, bytes) => true,
             };
             if is_slow && let Ok(hedge) = self.decoded_segment(segment.index, others) {
                 metrics::counter!(names::READ_HEDGES).increment(u64::from(gets));
