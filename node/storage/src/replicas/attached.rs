@@ -31,6 +31,7 @@ use super::placement::demand::DemandRegistry;
 use super::placement::policy::StoragePolicy;
 use super::placement::quotas::Quotas;
 use super::read::hedge::ResponseTimes;
+use super::write::hedge::PutHedging;
 use crate::metadata::Metadata;
 use crate::pace::Pace;
 use crate::telemetry::copies;
@@ -65,6 +66,7 @@ pub struct AttachedBackend {
     pub(super) idle_check: Mutex<Option<IdleCheck>>,
     pub(super) retries: RetryBudget,
     pub(super) response_times: ResponseTimes,
+    pub(crate) put_hedging: PutHedging,
     pub(crate) condition: DiskCondition,
     /// Ignored for disks.
     pub(crate) provider: Mutex<ProviderHealth>,
@@ -97,6 +99,7 @@ impl AttachedBackend {
             idle_check: Mutex::default(),
             retries: RetryBudget::default(),
             response_times: ResponseTimes::default(),
+            put_hedging: PutHedging::default(),
             condition: DiskCondition::default(),
             provider: Mutex::default(),
         })

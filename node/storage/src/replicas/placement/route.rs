@@ -2,6 +2,7 @@
 
 mod check;
 mod lack;
+mod spare;
 mod widen;
 
 use std::collections::BTreeMap;
@@ -50,6 +51,8 @@ pub struct WriteRoute {
     pub(crate) has_offsite_copy: bool,
     /// Whether `max_object_size` leaves fewer backends than the replication factor.
     pub(crate) is_limited_by_size: bool,
+    /// Whether the body is a part of an upload, whose backends it prefers.
+    is_pinned: bool,
     /// Whether a candidate is a slow disk or on a silent node.
     has_avoided: bool,
     /// The doubted disks that this write has probed, and whether each passed.
@@ -223,6 +226,7 @@ impl WriteRoute {
             min_spread: **backends.min_spread.load(),
             has_offsite_copy,
             is_limited_by_size: size_prevents(replication.factor as usize),
+            is_pinned: false,
             has_avoided: false,
             probed: BTreeMap::new(),
             bytes,
@@ -259,6 +263,7 @@ impl WriteRoute {
     /// Prefers the upload's backends while they accept writes, and otherwise the same substitutes each time. An
     /// object whose parts are spread over every pair of backends would be lost if any two of them failed.
     pub(crate) fn pinned_to(mut self, pinned: &[BackendId]) -> Self {
+        self.is_pinned = true;
         self.strategy = RoutingStrategy::Pack;
         self.disk_order = None;
         for candidate in &mut self.candidates {
@@ -311,6 +316,10 @@ impl WriteRoute {
     /// Whether a retry by the client could use another backend.
     pub(crate) fn has_untried(&self, holders: &[BackendId]) -> bool {
         !self.place(1, holders).is_empty()
+    }
+
+    pub(crate) fn backends(&self) -> &Arc<Backends> {
+        &self.backends
     }
 
     /// The replication factor.

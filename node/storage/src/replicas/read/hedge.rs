@@ -6,8 +6,8 @@ use std::time::Duration;
 use node_backend::request_clock::RequestClock;
 use parking_lot::Mutex;
 
-/// Reads that pay for one hedge.
-const READS_PER_HEDGE: u32 = 20;
+/// Requests that pay for one hedge.
+const REQUESTS_PER_HEDGE: u32 = 20;
 /// Hedges that can be saved up.
 const BURST: u32 = 20;
 /// Response times that are kept of each backend.
@@ -15,22 +15,26 @@ const WINDOW: usize = 256;
 /// A shorter wait would hedge against this node's own scheduling delays.
 const MIN_DELAY: Duration = Duration::from_millis(10);
 
-/// Limits hedges to 5 % of the reads so far.
+/// Limits hedges to 5 % of the requests so far.
 #[derive(Debug, Default)]
-pub(super) struct HedgeBudget(Mutex<u32>);
+pub(crate) struct HedgeBudget(Mutex<u32>);
 
 impl HedgeBudget {
-    pub(super) fn deposit(&self) {
-        let mut reads = self.0.lock();
-        *reads = (*reads + 1).min(BURST * READS_PER_HEDGE);
+    pub(crate) fn with_hedges(hedges: u32) -> Self {
+        Self(Mutex::new(hedges * REQUESTS_PER_HEDGE))
     }
 
-    /// Pays for `gets` extra requests, if it can.
-    pub(super) fn withdraw(&self, gets: u32) -> bool {
-        let mut reads = self.0.lock();
-        reads
-            .checked_sub(gets * READS_PER_HEDGE)
-            .inspect(|left| *reads = *left)
+    pub(crate) fn deposit(&self) {
+        let mut requests = self.0.lock();
+        *requests = (*requests + 1).min(BURST * REQUESTS_PER_HEDGE);
+    }
+
+    /// Pays for so many extra requests, if it can.
+    pub(crate) fn withdraw(&self, hedges: u32) -> bool {
+        let mut requests = self.0.lock();
+        requests
+            .checked_sub(hedges * REQUESTS_PER_HEDGE)
+            .inspect(|left| *requests = *left)
             .is_some()
     }
 }
@@ -50,7 +54,7 @@ impl ResponseTimes {
     pub(super) async fn until_hedge(&self, clock: &RequestClock, pay: impl Fn() -> bool) {
         // Fast backends answer before the percentile has to be computed.
         tokio::time::sleep(MIN_DELAY).await;
-        let Some(delay) = self.p95().map(|p95| p95.max(MIN_DELAY)) else {
+        let Some(delay) = self.percentile(95).map(|p95| p95.max(MIN_DELAY)) else {
             return std::future::pending().await;
         };
         clock.until_late(delay).await;
@@ -60,9 +64,13 @@ impl ResponseTimes {
         }
     }
 
-    fn p95(&self) -> Option<Duration> {
+    pub(crate) fn count(&self) -> usize {
+        self.0.lock().len()
+    }
+
+    pub(crate) fn percentile(&self, percent: usize) -> Option<Duration> {
         let mut times = Vec::from(self.0.lock().clone());
-        let rank = times.len().checked_sub(1 + times.len() / 20)?;
+        let rank = times.len().checked_sub(1 + times.len() * (100 - percent) / 100)?;
         Some(*times.select_nth_unstable(rank).1)
     }
 }
@@ -84,10 +92,10 @@ mod tests {
     #[test]
     fn the_percentile_forgets_old_times() {
         let times = ResponseTimes::default();
-        assert_eq!(times.p95(), None);
+        assert_eq!(times.percentile(95), None);
         (1..=100).for_each(|millis| times.record(Duration::from_millis(millis)));
-        assert_eq!(times.p95(), Some(Duration::from_millis(95)));
+        assert_eq!(times.percentile(95), Some(Duration::from_millis(95)));
         (0..WINDOW).for_each(|_| times.record(MIN_DELAY));
-        assert_eq!(times.p95(), Some(MIN_DELAY));
+        assert_eq!(times.percentile(95), Some(MIN_DELAY));
     }
 }

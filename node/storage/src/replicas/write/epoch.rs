@@ -370,6 +370,20 @@ impl Epochs {
         }
     }
 
+    /// Like [`claim`](Self::claim), but returns `None` where that would need a command.
+    pub(super) fn claim_held(&self, backend: BackendId, bytes: u64) -> Option<Claim> {
+        let epoch = self.current.load_full()?;
+        if self.is_used_up(&epoch) || self.is_blocked_by_drain(&epoch, backend) {
+            return None;
+        }
+        let in_flight = EpochGuard::of(epoch);
+        let fits = in_flight
+            .epoch()
+            .reservations
+            .claim_held(&self.metadata, backend, bytes);
+        fits.then(|| Claim::new(in_flight, backend, bytes))
+    }
+
     /// Starts an attempt within `claim`. `stored` must not exceed the claim's remaining bytes.
     pub(crate) async fn begin_within(
         self: &Arc<Self>,

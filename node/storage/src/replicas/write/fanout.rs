@@ -26,11 +26,14 @@
 //!   slow.
 //! - The quorum needs a slow disk: during the stream, a spare replaces it if one can. After the last byte, a put to a
 //!   spare races it (hedging).
+//! - A small put to a provider is late, or a put meets the close of an idle connection: see `resend`.
 //! - Too few backends remain: the write fails with a `WriteError`, and none of its attempts is committed.
 //!
 //! A spare needs the bytes that were already sent, which the replay buffer (`ReplaySource`) keeps. It is lost if it
 //! overflows, or if its memory was a loan that a slow client has made the write repay. Failover then waits until a put
 //! to a disk is verified, and copies that replica.
+
+mod resend;
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -44,7 +47,7 @@ use futures_util::future::select_all;
 use node_backend::{BodyWriter, ErrorKind, SharedMd5};
 use raft_types::checksum::Crc64;
 use raft_types::{BackendId, BlobId};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::destination::{BeginError, FailedReplica, UnsentAttempt, VerifiedReplica};
 use super::epoch::Epochs;
@@ -106,6 +109,9 @@ struct PutLane {
     started: Instant,
     /// How long the write has waited for this put.
     stall: StallTimer,
+    /// The time after which the put is hedged. `None` if it will not be.
+    hedge_delay: Option<Duration>,
+    is_hedge: bool,
 }
 
 /// Whether a put has accepted the latest piece.
@@ -232,17 +238,26 @@ impl<'a> FanOut<'a> {
     pub(super) async fn finish(mut self) -> Result<FanOutResult, WriteError> {
         // Collect results until there is a quorum or no put is left. The latter needs no further check: each failure
         // goes through `begin_missing_attempts`, which fails the write if too few attempts remain.
+        self.watch_small_puts();
+        let mut check_at = Instant::now() + CHECK_INTERVAL;
         while !self.lanes.is_empty() && !self.route.is_quorum(&self.holders, |id| self.is_verified(id)) {
-            let Ok((put, ended)) = timeout(CHECK_INTERVAL, self.next_put_end()).await else {
-                Box::pin(self.check_unanswered_puts()).await?;
-                continue;
-            };
-            self.handle_put_end(&put, ended).await?;
+            let hedge_at = self.next_hedge_at().filter(|at| *at < check_at);
+            let next = timeout_at(hedge_at.unwrap_or(check_at), self.next_put_end()).await;
+            match next {
+                Ok((put, ended)) => self.handle_put_end(&put, ended).await?,
+                Err(_) if hedge_at.is_some() => {
+                    Box::pin(self.hedge_late_put()).await;
+                    continue;
+                }
+                Err(_) => Box::pin(self.check_unanswered_puts()).await?,
+            }
+            check_at = Instant::now() + CHECK_INTERVAL;
         }
 
         // Keep only the puts that the replication factor still needs, and prefer those to healthy disks. The task of an
         // abandoned put discards its attempt when it ends.
         let missing = self.route.factor().saturating_sub(self.finished.verified.len());
+        self.keep_one_lane_per_backend();
         self.lanes
             .sort_by_cached_key(|lane| self.route.is_avoided(lane.put.backend.id));
         self.lanes.truncate(missing);
@@ -386,6 +401,8 @@ impl<'a> FanOut<'a> {
         match ended {
             Some(Ok(copy)) => {
                 self.finished.verified.push(copy);
+                // A put that raced this one at the same backend has lost.
+                self.lanes.retain(|lane| lane.put.backend.id != backend.id);
                 // If the replay buffer is lost, this replica takes its place, and a postponed failover can start.
                 if let Some(replay) = &mut self.replay
                     && !replay.is_complete()
@@ -410,12 +427,20 @@ impl<'a> FanOut<'a> {
                 });
             }
             Some(Err(failed)) => {
-                if failed.cause.is_transient() || is_body_source_error(&failed.cause) {
+                let is_idle_close = failed.cause.is_idle_close();
+                let may_retry = failed.cause.is_transient() || is_body_source_error(&failed.cause);
+                self.finished.failed.push(failed.withdraw_if_unsent());
+                if self.has_lane_on(backend.id)
+                    || (is_idle_close && Box::pin(self.repeat_after_idle_close(backend)).await)
+                {
+                    return Ok(());
+                }
+                if may_retry {
                     self.route.allow_retry(backend);
                 }
-                self.finished.failed.push(failed.withdraw_if_unsent());
             }
             // The task panicked, or the process is shutting down.
+            None if self.has_lane_on(backend.id) => return Ok(()),
             None => {}
         }
         self.exclude_and_fail_over(backend).await
@@ -526,6 +551,8 @@ impl<'a> FanOut<'a> {
                 unsent: Bytes::new(),
                 started: Instant::now(),
                 stall: StallTimer::default(),
+                hedge_delay: None,
+                is_hedge: false,
             });
         }
     }

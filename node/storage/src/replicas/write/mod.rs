@@ -10,6 +10,7 @@ pub(super) mod destination;
 pub(super) mod epoch;
 pub(super) mod failover_memory;
 mod fanout;
+pub(super) mod hedge;
 pub(super) mod loan;
 mod put_task;
 mod replay;

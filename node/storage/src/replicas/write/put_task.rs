@@ -4,9 +4,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use futures_util::FutureExt;
 use node_backend::BackendKey;
 use node_backend::limit::QueueFlag;
 use node_backend::meter::charged_as_caller;
+use node_backend::request_clock::RequestClock;
 use raft_trace::Instrument;
 use raft_types::BlobAttempt;
 use tokio::task::JoinHandle;
@@ -26,6 +28,8 @@ pub(super) struct PutTask {
     pub(super) attempt: BlobAttempt,
     pub(super) backend: Arc<AttachedBackend>,
     pub(super) key: BackendKey,
+    /// Set for a small put from memory, which may be hedged.
+    pub(super) clock: Option<RequestClock>,
     queued: QueueFlag,
     task: JoinHandle<Result<VerifiedReplica, FailedReplica>>,
 }
@@ -53,14 +57,44 @@ impl PutTask {
             attempt,
             backend,
             key,
+            clock: None,
             queued,
             task,
         }
     }
 
+    /// Like [`start`](Self::start), and times the put for hedging.
+    pub(super) fn start_timed<F>(
+        destination: UnsentAttempt,
+        memory: Arc<WriteMemory>,
+        put: impl FnOnce(UnsentAttempt) -> F,
+    ) -> Self
+    where
+        F: Future<Output = Result<VerifiedReplica, FailedReplica>> + Send + 'static,
+    {
+        let clock = RequestClock::start();
+        let timed = |destination: UnsentAttempt| {
+            let backend = Arc::clone(&destination.backend);
+            let clock = clock.clone();
+            clock.scope(put(destination)).inspect(move |result| {
+                if result.is_ok() {
+                    backend.put_hedging.record(clock.elapsed());
+                }
+            })
+        };
+        let mut task = Self::start(destination, memory, timed);
+        task.clock = Some(clock);
+        task
+    }
+
+    /// Whether the put has had to wait in this node's queue.
+    pub(super) fn has_queued(&self) -> bool {
+        self.queued.is_set()
+    }
+
     /// Counts a put that takes too long against its backend, unless this node's queue has delayed it.
     pub(super) fn note_overdue(&self) {
-        if !self.queued.is_set() {
+        if !self.has_queued() {
             self.backend.circuit.write_failed();
         }
     }
@@ -74,6 +108,7 @@ impl Future for PutTask {
         // Log here instead of in the task, so that the line carries the request id.
         if let Some(Err(FailedReplica { cause, .. })) = &ended
             && !cause.is_over_budget()
+            && !cause.is_idle_close()
         {
             tracing::warn!(
                 backend = %cause.backend(),

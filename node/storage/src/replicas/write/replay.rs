@@ -8,6 +8,7 @@ use node_backend::{Backend, BackendKey, Body, BodyWriter, SharedMd5};
 use raft_types::checksum::Crc64;
 
 use super::destination::UnsentAttempt;
+use super::hedge::LARGEST_HEDGED;
 use super::loan::WriteMemory;
 use super::put_task::PutTask;
 use crate::replicas::read::checked::CheckedBody;
@@ -97,6 +98,9 @@ impl ReplaySource {
                 let body = Body::from_bytes(bytes.clone()).with_md5(md5);
                 let checksum = OnceLock::from(*crc);
                 let put = |to: UnsentAttempt| async move { to.put_checked_by(body, &checksum).await };
+                if bytes.len() as u64 <= LARGEST_HEDGED {
+                    return (PutTask::start_timed(destination, memory, put), None);
+                }
                 (PutTask::start(destination, memory, put), None)
             }
             Self::Stored(backend, key, crc) => {

@@ -56,6 +56,12 @@ impl QuotaReservations {
         }
     }
 
+    /// Like [`claim`](Self::claim), but only from what is reserved already. Returns `false` if the bytes do not fit.
+    pub(super) fn claim_held(&self, metadata: &Metadata, backend: BackendId, bytes: u64) -> bool {
+        self.on(metadata, backend)
+            .is_ok_and(|reservation| reservation.is_none_or(|held| held.claim_held(bytes)))
+    }
+
     /// Whether claims on this backend are made under a quota.
     pub(super) fn is_held_on(&self, backend: BackendId) -> bool {
         self.by_backend.lock().get(&backend).is_some_and(Option::is_some)

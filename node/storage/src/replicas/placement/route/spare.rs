@@ -1,0 +1,31 @@
+//! Picks another provider for the hedge of a late put.
+
+use std::sync::Arc;
+
+use raft_types::BackendId;
+
+use super::{MACHINE, WriteRoute, ZONE};
+use crate::replicas::attached::AttachedBackend;
+
+impl WriteRoute {
+    /// A healthy backend that can take the place of `late` among `holders`, with the same spread. A write gets at most
+    /// one, and a part gets none, because it must stay with the other parts of its upload.
+    pub(crate) fn spare_for_late(
+        &self,
+        holders: &[BackendId],
+        late: BackendId,
+    ) -> Option<Arc<AttachedBackend>> {
+        if self.is_pinned || holders.len() > self.factor() {
+            return None;
+        }
+        let spare = self.place(1, holders).pop().filter(|id| self.is_healthy(*id))?;
+        let widened = [holders, &[spare]].concat();
+        let before = |id: BackendId| holders.contains(&id);
+        let after = |id: BackendId| id != late && widened.contains(&id);
+        let keeps_spread = [ZONE, MACHINE]
+            .into_iter()
+            .all(|level| self.domains(level, after) == self.domains(level, before));
+        let is_equivalent = keeps_spread && self.is_quorum(&widened, after);
+        self.backends.get(spare).filter(|_| is_equivalent)
+    }
+}
