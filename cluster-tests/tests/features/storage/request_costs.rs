@@ -130,6 +130,7 @@ async fn every_operation_costs_what_the_reference_says() {
     for length in [4_096, 2 << 20] {
         object(&s3, length, &mut bill).await;
     }
+    successive_ranges(&s3, &mut bill).await;
     upload(&s3, &mut bill).await;
     s3.send(Method::PUT, "/costs/first-0", &[], &[("if-none-match", "*")], "")
         .await
@@ -172,6 +173,23 @@ async fn object(s3: &Client, length: usize, bill: &mut Bill<'_>) {
         .expect(304);
     s3.get("/costs/missing").await.expect(404);
     bill.check("GET that is answered with 304 or 404").await;
+    s3.delete(path).await.expect(204);
+    bill.check("DELETE").await;
+}
+
+async fn successive_ranges(s3: &Client, bill: &mut Bill<'_>) {
+    const RANGE: usize = 128 << 10;
+    let path = "/costs/scanned";
+    let body = cluster_tests_kit::data::random_bytes(1, 8 << 20);
+    s3.put(path, body.clone()).await.expect(200);
+    bill.check("PUT").await;
+    for (index, expected) in body.chunks(RANGE).enumerate() {
+        let range = format!("bytes={}-{}", index * RANGE, (index + 1) * RANGE - 1);
+        let response = s3.send(Method::GET, path, &[], &[("range", &*range)], "").await;
+        assert!(response.expect(206).body == expected, "{range}");
+    }
+    bill.check("GETs of an object of 8 MiB in 64 successive ranges")
+        .await;
     s3.delete(path).await.expect(204);
     bill.check("DELETE").await;
 }

@@ -3,6 +3,7 @@
 mod acceleration;
 mod failover;
 mod late;
+mod successive;
 
 use std::time::Duration;
 

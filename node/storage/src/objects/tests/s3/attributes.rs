@@ -4,11 +4,14 @@ use api_s3::port::Connection;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest as _, Md5};
+use node_backend::fault::{Fault, When};
+use node_backend::{ErrorKind, Operation};
 use raft_types::MillisUtc;
 
 use super::support::House;
 use super::support::ask::{ALICE, Answer, Ask, send};
 use super::support::xml::values;
+use crate::testing::bytes;
 
 #[tokio::test]
 async fn a_copy_takes_the_tags_but_not_the_storage_class() {
@@ -169,6 +172,33 @@ async fn sse_c_needs_tls_and_the_key_for_every_range_and_copy() {
         .await
         .expect(200);
     assert_eq!(tail("/books/b").ask(&house).await.body, "cdefgh");
+}
+
+#[tokio::test]
+async fn ranges_that_were_read_ahead_need_permission_and_the_sse_c_key() {
+    let house = House::with_books();
+    let body = bytes(1, 100_000);
+    let put = with_key(Ask::put("/books/a", body.clone()), "", 1);
+    over_tls(&house, put).await.expect(200);
+    let world = house.gateway.world();
+    world.change_policy(|policy| policy.backends[0].is_provider = true);
+    let get = |start: usize| Ask::get("/books/a").header("range", format!("bytes={start}-{}", start + 999));
+    let read = async |start: usize| {
+        let response = over_tls(&house, with_key(get(start), "", 1)).await.expect(206);
+        assert!(response.body == body.slice(start..start + 1_000));
+    };
+    for start in [0, 1_000, 2_000] {
+        read(start).await;
+    }
+
+    // From here on, only the block can serve a range.
+    let denied = Fault::FailBefore(|| ErrorKind::Denied);
+    world.backends[0].script.on(Operation::Get, When::Always, denied);
+    over_tls(&house, get(3_000)).await.expect(400);
+    over_tls(&house, with_key(get(3_000), "", 2)).await.expect(403);
+    read(3_000).await;
+    house.gateway.remove_user(ALICE.access_key);
+    over_tls(&house, with_key(get(4_000), "", 1)).await.expect(403);
 }
 
 #[tokio::test]
