@@ -58,6 +58,7 @@ pub use write::epoch::{EpochLimits, Epochs};
 pub(crate) use write::failover_memory::FailoverMemory;
 pub(crate) use write::loan::MemoryLoan;
 pub use write::loan::WriteMemory;
+pub(crate) use write::parallel::BlobBuffers;
 #[cfg(test)]
 pub(crate) use write::ticket::AttemptTicket;
 pub use write::ticket::DiscardQueue;

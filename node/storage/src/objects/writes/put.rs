@@ -309,7 +309,10 @@ impl Gateway {
         let length = body.length();
         let memory = Arc::new(match prepaid {
             Some(taken) => write_memory::prepaid(self, taken, length, &mut route),
-            None => write_memory::reserve(self, user, length, of.source_memory, &mut route).await?,
+            None => match write_memory::try_parallel(self, user, of, length, &mut route) {
+                Some(memory) => memory,
+                None => write_memory::reserve(self, user, length, of.source_memory, &mut route).await?,
+            },
         });
         let mut body = FramedBody::new(body);
         if let Some(settings) = route.compression {

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use api_s3::port::Error;
 use node_backend::Taken;
 
+use super::put::WriteTarget;
 use crate::objects::gateway::Gateway;
-use crate::replicas::{FailoverMemory, WriteMemory, WriteRoute};
+use crate::replicas::{BlobBuffers, FailoverMemory, WriteMemory, WriteRoute};
 
 /// For a buffered body, whose reservation already covers the write.
 pub(crate) fn prepaid(
@@ -20,6 +21,33 @@ pub(crate) fn prepaid(
 ) -> WriteMemory {
     route.replay_bytes = gateway.parts.writer.prepaid_replay(length);
     without_loan(taken)
+}
+
+/// For a body that is cut into blobs, which are sent in parallel. `None` if it must not be cut, or memory is not
+/// plentiful. The buffers cannot be recalled, so they come only from the half of the budget that may be spare.
+pub(crate) fn try_parallel(
+    gateway: &Gateway,
+    user: &Arc<str>,
+    of: &WriteTarget<'_>,
+    length: u64,
+    route: &mut WriteRoute,
+) -> Option<WriteMemory> {
+    // Clients send parts in parallel themselves. Copies and rewrites hold a connection for their source, and a job's
+    // speed is not worth more blobs.
+    if of.upload.is_some() || of.source_memory > 0 {
+        return None;
+    }
+    let parts = &gateway.parts;
+    let cut = parts
+        .writer
+        .cut(&parts.backends, route, &of.record.name, length)?;
+    let kept = parts.budget.take_spare(user, cut.kept_memory)?;
+    let extra = parts.budget.take_spare(user, cut.extra_memory())?;
+    let buffers = BlobBuffers::reserve(&parts.backends, cut, extra)?;
+    Some(WriteMemory {
+        parallel: Some(Box::new(buffers)),
+        ..without_loan(Arc::new(kept))
+    })
 }
 
 /// For a streamed body. A copy's `source_memory` is part of the same reservation, so that copies cannot each hold one
@@ -63,6 +91,7 @@ pub(crate) async fn reserve(
             _reserved: Arc::new(taken),
             loan: Some(share.loan(working + route.replay_bytes - floor)),
             failover: Some(FailoverMemory::new(share.share, writer.put_memory())),
+            parallel: None,
         });
     }
 
@@ -77,5 +106,6 @@ fn without_loan(taken: Arc<Taken>) -> WriteMemory {
         _reserved: taken,
         loan: None,
         failover: None,
+        parallel: None,
     }
 }

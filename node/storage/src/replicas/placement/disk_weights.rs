@@ -89,7 +89,7 @@ impl DiskWeights {
 }
 
 /// The outcome of one draw.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct DiskOrder(Vec<BackendId>);
 
 impl DiskOrder {

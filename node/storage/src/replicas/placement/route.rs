@@ -1,6 +1,7 @@
 //! Selects the backends for one body's replicas and decides when enough replicas are written.
 
 mod check;
+mod fork;
 mod lack;
 mod spare;
 mod widen;
@@ -38,6 +39,8 @@ pub struct WriteRoute {
     excluded: Vec<BackendId>,
     /// Excluded providers whose last failure was transient.
     retryable: Vec<BackendId>,
+    /// Whether it is the route of one blob among several that are sent in parallel.
+    is_fork: bool,
     /// Bytes of a streamed blob that are kept for a retry or failover.
     pub(crate) replay_bytes: u64,
     /// Whether they are kept only while the write has its loan.
@@ -217,6 +220,7 @@ impl WriteRoute {
             candidates,
             excluded: Vec::new(),
             retryable: Vec::new(),
+            is_fork: false,
             replay_bytes: 0,
             is_replay_borrowed: false,
             compression,
@@ -340,9 +344,18 @@ impl WriteRoute {
 
     /// The next backend or, if none is left, a provider that may be retried, after a backoff.
     pub(crate) async fn next_or_retry(&mut self, holders: &[BackendId]) -> Option<Arc<AttachedBackend>> {
+        if self.prefers_retry()
+            && let Some(again) = self.retry().await
+        {
+            return Some(again);
+        }
         if let Some(next) = self.next(holders) {
             return Some(next);
         }
+        self.retry().await
+    }
+
+    async fn retry(&mut self) -> Option<Arc<AttachedBackend>> {
         while let Some(id) = self.retryable.pop() {
             let failures = self.excluded.iter().filter(|failed| **failed == id).count() as u32;
             if let Some(attached) = self.backends.writable(id)

@@ -160,6 +160,10 @@ impl<'a> FanOut<'a> {
         Ok(fanout)
     }
 
+    pub(super) fn route(&mut self) -> &mut WriteRoute {
+        self.route
+    }
+
     /// Starts the puts.
     pub(super) fn start(&mut self, replay: ReplaySource) {
         self.replay = Some(replay);

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::failover_memory::FailoverMemory;
+use super::parallel::BlobBuffers;
 
 /// A fast client transfers this many bytes before the node has waited [`PERIOD`] for it.
 const FAST_BYTES: usize = 1 << 20;
@@ -119,6 +120,8 @@ pub struct WriteMemory {
     pub(crate) loan: Option<MemoryLoan>,
     /// `None` if the reservation covers puts to providers.
     pub(crate) failover: Option<FailoverMemory>,
+    /// Set if the body is cut into blobs that are sent in parallel.
+    pub(crate) parallel: Option<Box<BlobBuffers>>,
 }
 
 impl WriteMemory {

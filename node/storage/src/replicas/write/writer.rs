@@ -6,15 +6,10 @@ use std::sync::Arc;
 use api_s3::port::{BodyError, ChecksumAlgorithm, Digests, VerifiedBody};
 use bytes::{Bytes, BytesMut};
 use node_backend::budget;
-use node_common::CipherTime;
 use node_crypto::compression::FrameIndex;
-use node_crypto::footer::{
-    BodyResults, Checksum as FooterChecksum, ChecksumAlgorithm as FooterAlgorithm, Expected, FooterFacts,
-    FooterPlan, FooterResults, Place,
-};
-use node_crypto::frame::{ChunkSize, Encoder, Layout, Protection, Sealed};
+use node_crypto::footer::FooterFacts;
+use node_crypto::frame::{ChunkSize, Protection};
 use node_crypto::{Encryption, keys};
-use raft_types::checksum::Crc64;
 use raft_types::commands::{NewBlob, Written};
 use raft_types::ids::{BlobId, BucketId, KeyVersion};
 use raft_types::records::{Compression, Frame, Sealing, Suite};
@@ -24,9 +19,10 @@ use super::destination::BeginError;
 use super::epoch::Epochs;
 use super::fanout::{FanOut, FanOutResult};
 use super::loan::WriteMemory;
+use super::parallel::ParallelWrite;
 use super::replay::ReplaySource;
+use super::sealer::{BlobSealer, BodySealer};
 use crate::replicas::placement::route::WriteRoute;
-use crate::telemetry::sealing::{SealingFailure, SealingOperation};
 
 /// Bodies up to this size are sealed in memory and stored in one call. For small objects, passing pieces between tasks
 /// would cost more than processing the data.
@@ -136,6 +132,10 @@ impl BlobWriter {
         self.blob_bytes
     }
 
+    pub(super) fn chunk_bytes(&self) -> u64 {
+        self.chunk.bytes() as u64
+    }
+
     /// The maximum memory needed to write a body of `length` bytes to `copies` backends.
     pub(crate) fn memory_for(&self, length: u64, copies: usize) -> u64 {
         let copies = copies as u64;
@@ -194,69 +194,79 @@ impl BlobWriter {
 
     /// Reads and verifies `body`, and stores it on the backends of `route`. `memory` reserves or borrows the sum of
     /// [`memory_for`](Self::memory_for) and [`replay_memory`](Self::replay_memory). It is released when the last put
-    /// that may hold the body's bytes ends, which can be long after the request.
+    /// that may hold the body's bytes ends, which can be long after the request. If it has buffers for that,
+    /// the blobs are sent in parallel.
     ///
     /// # Errors
     /// The body or too many backends failed. Any data already stored is deleted later.
     pub async fn write<B: VerifiedBody>(
         &self,
         facts: BodyFacts,
-        mut body: B,
+        body: B,
         encryption: &Encryption,
         mut route: WriteRoute,
         memory: Arc<WriteMemory>,
     ) -> Result<WrittenBody, WriteError> {
-        let length = body.length();
-        let replay = route.replay_bytes;
-        let algorithms: Vec<FooterAlgorithm> = body
-            .declared_checksum()
-            .or(facts.computed)
-            .and_then(footer_algorithm)
-            .into_iter()
-            .collect();
-        let count = length.div_ceil(self.blob_bytes).max(1);
         let mut written = Written {
             blobs: Vec::new(),
             given_up: Vec::new(),
             running: Vec::new(),
             wanted: route.factor() as u32,
         };
+        let has_offsite_copy = route.has_offsite_copy;
+        let blob_bytes = match &memory.parallel {
+            Some(buffers) => buffers.cut.blob_bytes,
+            None => self.blob_bytes,
+        };
+        let sealer = BodySealer::new(&facts, encryption, &body, self.chunk, blob_bytes)?;
+        let (blobs, digests) = match &memory.parallel {
+            Some(buffers) => {
+                let write = ParallelWrite::new(&self.epochs, route, &memory, buffers);
+                Box::pin(write.run(&sealer, body)).await?
+            }
+            None => self.write_in_turn(&sealer, body, &mut route, &memory).await?,
+        };
         let mut attempts = BodyAttempts::default();
-        let mut first = None;
+        for (blob, finished) in blobs {
+            attempts.enter(&mut written, blob, finished);
+        }
+        // This queues the blobs for repair, which makes the off-site copy.
+        written.wanted += u32::from(has_offsite_copy);
+        Ok(WrittenBody {
+            written,
+            digests,
+            attempts,
+        })
+    }
+
+    /// Writes one blob after the other, each as fast as its backends accept it.
+    async fn write_in_turn<B: VerifiedBody>(
+        &self,
+        sealer: &BodySealer<'_>,
+        mut body: B,
+        route: &mut WriteRoute,
+        memory: &Arc<WriteMemory>,
+    ) -> Result<(Vec<StoredBlob>, Digests), WriteError> {
+        let is_in_memory = self.is_sealed_in_memory(body.length());
+        let replay = route.replay_bytes;
+        let mut blobs = Vec::new();
         let mut rest = Bytes::new();
-        for index in 0..count {
-            let blob = generate_blob_id()?;
-            let crypto_blob = node_crypto::BlobId(blob.0);
-            let first = *first.get_or_insert(crypto_blob);
-            let shape = |index| self.shape(&facts, &algorithms, first, length, index);
-            let Shape { size, stored, plan } = shape(index)?;
-            let to_come: Result<u64, _> = (index + 1..count)
-                .map(|later| shape(later).map(|later| later.stored))
-                .sum();
-            route.announce_blob(stored, to_come?);
-            let bucket = node_crypto::BucketId(facts.bucket.0);
-            let sealer = encryption
-                .sealer(bucket, crypto_blob, self.chunk)
-                .inspect_err(|_| SealingOperation::Encrypt.failed(SealingFailure::NoKey))?;
-            let encoder = Encoder::new(sealer, size, plan).map_err(|error| internal(blob, &error))?;
-            let mut fanout = FanOut::begin(&self.epochs, &mut route, &memory, blob, stored).await?;
-            let whole = self.is_sealed_in_memory(length).then(BytesMut::new);
-            if whole.is_none() {
+        loop {
+            let index = blobs.len() as u64;
+            let next = sealer.blob(index)?;
+            route.announce_blob(next.stored, next.to_come);
+            let mut fanout = FanOut::begin(&self.epochs, route, memory, next.blob, next.stored).await?;
+            if !is_in_memory {
                 fanout.start(ReplaySource::of_stream(replay));
             }
             let mut one = OneBlob {
-                blob,
-                size,
-                frames: facts.frames.as_ref(),
-                cipher_time: CipherTime::encrypting(matches!(encoder.protection(), Protection::Encrypted(_))),
-                encoder,
+                sealer: next,
                 fanout,
-                whole,
+                whole: is_in_memory.then(BytesMut::new),
             };
             one.fill(&mut body, &mut rest).await?;
-            if index + 1 < count {
-                let (new, finished) = one.end(None).await?;
-                attempts.enter(&mut written, new, finished);
+            if index < sealer.last_index() {
+                blobs.push(one.end(None).await?);
                 continue;
             }
             // The last blob's footer describes the whole body, so it is written only after the body is verified.
@@ -264,76 +274,18 @@ impl BlobWriter {
                 return Err(WriteError::Body(BodyError::TooLong));
             }
             let digests = body.finish().await?;
-            let (new, finished) = one.end(Some(body_results(&digests))).await?;
-            attempts.enter(&mut written, new, finished);
-            // This queues the blobs for repair, which makes the off-site copy.
-            written.wanted += u32::from(route.has_offsite_copy);
-            return Ok(WrittenBody {
-                written,
-                digests,
-                attempts,
-            });
+            blobs.push(one.end(Some(&digests)).await?);
+            return Ok((blobs, digests));
         }
-        Err(WriteError::Internal {
-            blob: BlobId([0; 16]),
-            what: "the body produced no blob".to_owned(),
-        })
-    }
-
-    /// The blob at `index` of a body of `length` bytes whose first blob is `body`.
-    fn shape(
-        &self,
-        facts: &BodyFacts,
-        algorithms: &[FooterAlgorithm],
-        body: node_crypto::BlobId,
-        length: u64,
-        index: u64,
-    ) -> Result<Shape, WriteError> {
-        let offset = index * self.blob_bytes;
-        let size = (length - offset).min(self.blob_bytes);
-        let place = Place {
-            body,
-            index: index as u32,
-            offset,
-        };
-        let expected = if offset + size == length {
-            Expected::Last(algorithms)
-        } else {
-            Expected::Inner
-        };
-        let footer = FooterFacts {
-            place,
-            ..facts.footer.clone()
-        };
-        let plan = match &facts.frames {
-            Some(frames) => FooterPlan::compressed(footer, expected, frames.clone()),
-            None => FooterPlan::new(footer, expected),
-        };
-        let plan = plan.map_err(|error| internal(BlobId(body.0), &error))?;
-        let layout = Layout::new(self.chunk, size).map_err(|error| internal(BlobId(body.0), &error))?;
-        Ok(Shape {
-            size,
-            stored: layout.stored_len(plan.footer_len()),
-            plan,
-        })
     }
 }
 
-/// Properties of a blob that are known before its first byte.
-struct Shape {
-    size: u64,
-    stored: u64,
-    plan: FooterPlan,
-}
+/// A blob, which lists no replicas yet, and its attempts.
+pub(super) type StoredBlob = (NewBlob, FanOutResult);
 
 /// A blob that is being written.
 struct OneBlob<'a> {
-    blob: BlobId,
-    /// The plaintext length, after any compression.
-    size: u64,
-    frames: Option<&'a FrameIndex>,
-    encoder: Encoder,
-    cipher_time: CipherTime,
+    sealer: BlobSealer<'a>,
     fanout: FanOut<'a>,
     /// The sealed bytes so far, for a blob that is stored in one call. `None` for a streamed blob.
     whole: Option<BytesMut>,
@@ -342,7 +294,7 @@ struct OneBlob<'a> {
 impl OneBlob<'_> {
     /// Reads the blob's plaintext from `rest`, then from `body`.
     async fn fill<B: VerifiedBody>(&mut self, body: &mut B, rest: &mut Bytes) -> Result<(), WriteError> {
-        let mut missing = self.size;
+        let mut missing = self.sealer.size;
         while missing > 0 {
             if rest.is_empty() {
                 *rest = self.fanout.receive(body).await?.ok_or(BodyError::Incomplete)?;
@@ -350,14 +302,10 @@ impl OneBlob<'_> {
             let take = usize::try_from(missing).unwrap_or(usize::MAX).min(rest.len());
             let mut piece = rest.split_to(take);
             missing -= piece.len() as u64;
-            while let Some(sealed) = self
-                .cipher_time
-                .measure(|| self.encoder.push(&mut piece))
-                .map_err(|error| internal(self.blob, &error))?
-            {
+            while let Some(sealed) = self.sealer.push(&mut piece)? {
                 match &mut self.whole {
                     Some(whole) => {
-                        whole.reserve(self.encoder.stored_len() as usize - whole.len());
+                        whole.reserve(self.sealer.stored as usize - whole.len());
                         whole.extend_from_slice(&sealed);
                     }
                     None => self.fanout.write(&sealed).await?,
@@ -367,35 +315,15 @@ impl OneBlob<'_> {
         Ok(())
     }
 
-    /// Sends the footer and waits for the backends. `body` is set for the last blob. The returned blob lists no
-    /// replicas yet.
-    async fn end(self, body: Option<BodyResults>) -> Result<(NewBlob, FanOutResult), WriteError> {
+    /// Sends the footer and waits for the backends. `digests` is set for the last blob.
+    async fn end(self, digests: Option<&Digests>) -> Result<StoredBlob, WriteError> {
         let Self {
-            blob,
-            size,
-            frames,
-            encoder,
-            mut cipher_time,
+            sealer,
             mut fanout,
             whole,
         } = self;
-        let frame = frame(encoder.layout().chunk(), encoder.protection(), frames);
-        let size = frames.map_or(size, FrameIndex::content_len);
-        let results = FooterResults {
-            content_len: size,
-            body,
-        };
-        let Sealed {
-            tail,
-            stored_len,
-            crc64_nvme,
-        } = cipher_time
-            .measure(|| encoder.finish(results))
-            .map_err(|error| internal(blob, &error))?;
-        if frame.sealing.is_some() {
-            SealingOperation::Encrypt.done();
-        }
-        let crc = Crc64(crc64_nvme);
+        let (new, tail) = sealer.finish(digests)?;
+        let crc = new.crc;
         match whole {
             Some(whole) if whole.is_empty() => fanout.start(ReplaySource::Whole(tail, crc)),
             Some(mut whole) => {
@@ -404,23 +332,7 @@ impl OneBlob<'_> {
             }
             None => fanout.write_last(&tail, crc).await?,
         }
-        let new = NewBlob {
-            blob,
-            size,
-            stored: stored_len,
-            crc,
-            frame,
-            replicas: Vec::new(),
-        };
         Ok((new, fanout.finish().await?))
-    }
-}
-
-fn body_results(digests: &Digests) -> BodyResults {
-    BodyResults {
-        len: digests.length,
-        etag: hex::encode(digests.md5),
-        checksums: digests.checksum.iter().filter_map(footer_checksum).collect(),
     }
 }
 
@@ -447,38 +359,5 @@ pub fn frame(chunk: ChunkSize, protection: &Protection, frames: Option<&FrameInd
             }),
             compression,
         },
-    }
-}
-
-fn generate_blob_id() -> Result<BlobId, node_crypto::NoEntropy> {
-    let mut id = node_crypto::BlobId::generate()?.0;
-    // The first two bytes hold the group number. There is only group 0.
-    id[..2].fill(0);
-    Ok(BlobId(id))
-}
-
-/// `None` for an algorithm that blob format 1 cannot record.
-fn footer_algorithm(algorithm: ChecksumAlgorithm) -> Option<FooterAlgorithm> {
-    Some(match algorithm {
-        ChecksumAlgorithm::Crc32 => FooterAlgorithm::Crc32,
-        ChecksumAlgorithm::Crc32c => FooterAlgorithm::Crc32c,
-        ChecksumAlgorithm::Crc64Nvme => FooterAlgorithm::Crc64Nvme,
-        ChecksumAlgorithm::Sha1 => FooterAlgorithm::Sha1,
-        ChecksumAlgorithm::Sha256 => FooterAlgorithm::Sha256,
-        _ => return None,
-    })
-}
-
-fn footer_checksum(checksum: &api_s3::port::Checksum) -> Option<FooterChecksum> {
-    Some(FooterChecksum {
-        algorithm: footer_algorithm(checksum.algorithm())?,
-        value: checksum.bytes().to_vec(),
-    })
-}
-
-fn internal(blob: BlobId, error: &dyn std::error::Error) -> WriteError {
-    WriteError::Internal {
-        blob,
-        what: error.to_string(),
     }
 }
