@@ -17,7 +17,7 @@ use crate::testing::{Options, TestBody, World, bytes, collect};
 
 const FRAME: usize = FRAME_LEN as usize;
 
-fn enable(world: &World) {
+pub(super) fn enable(world: &World) {
     world.change_policy(|policy| {
         let bucket = policy
             .compression
@@ -39,7 +39,7 @@ async fn stored(options: Options, body: &Bytes) -> World {
 }
 
 /// Shrinks to a little over half.
-fn text(length: usize) -> Bytes {
+pub(super) fn text(length: usize) -> Bytes {
     hex::encode(bytes(1, length / 2)).into()
 }
 

@@ -566,3 +566,23 @@ async fn decodes_beside_a_shard_of_another_coding() {
     world.jobs.repair().await;
     encode_and_finish(world, blob).await;
 }
+
+#[tokio::test]
+async fn shards_at_providers_are_not_read_in_ranges() {
+    let (world, _) = encoded(5).await;
+    world.attached.scale_extra_sizes(crate::testing::CHUNK);
+    world.change_policy(|policy| {
+        for listed in &mut policy.backends {
+            listed.is_provider = true;
+        }
+    });
+    // This fault does not affect a get, so its rule only counts.
+    let count =
+        |backend: &crate::testing::TestBackend| backend.script.on(Operation::Get, When::Always, Fault::Lie);
+    let rules = Vec::from_iter(world.backends.iter().map(count));
+    assert_eq!(world.get("k").await.unwrap().len(), LENGTH);
+    let counted = world.backends.iter().zip(rules);
+    let gets: u64 = counted.map(|(backend, rule)| backend.script.fired(rule)).sum();
+    assert_eq!(gets, u64::from(CODING.data));
+    world.shutdown().await;
+}

@@ -3,6 +3,8 @@
 mod acceleration;
 mod failover;
 mod late;
+mod paced;
+mod parallel;
 mod successive;
 
 use std::time::Duration;
