@@ -131,7 +131,15 @@ async fn every_operation_costs_what_the_reference_says() {
         object(&s3, length, &mut bill).await;
     }
     successive_ranges(&s3, &mut bill).await;
-    upload(&s3, &mut bill).await;
+    upload(&s3, [5 << 20, 100], "GET of an object of two parts", &mut bill).await;
+    // After the first 8 MiB, each part has one range left, so the count does not depend on the client's speed.
+    upload(
+        &s3,
+        [12 << 20, 4 << 20],
+        "GET of two parts of 12 and 4 MiB",
+        &mut bill,
+    )
+    .await;
     s3.send(Method::PUT, "/costs/first-0", &[], &[("if-none-match", "*")], "")
         .await
         .expect(412);
@@ -194,13 +202,13 @@ async fn successive_ranges(s3: &Client, bill: &mut Bill<'_>) {
     bill.check("DELETE").await;
 }
 
-async fn upload(s3: &Client, bill: &mut Bill<'_>) {
+async fn upload(s3: &Client, parts: [usize; 2], get_row: &'static str, bill: &mut Bill<'_>) {
     let path = "/costs/parts";
     let begun = s3.send(Method::POST, path, &[("uploads", "")], &[], "").await;
     let id = begun.expect(200).element("UploadId").unwrap();
     bill.check("CreateMultipartUpload").await;
     let mut listed = String::new();
-    for (number, length) in [("1", 5 << 20), ("2", 100)] {
+    for (number, length) in ["1", "2"].into_iter().zip(parts) {
         let query = [("partNumber", number), ("uploadId", &*id)];
         let part = s3
             .send(Method::PUT, path, &query, &[], vec![2; length])
@@ -218,7 +226,7 @@ async fn upload(s3: &Client, bill: &mut Bill<'_>) {
         .expect(200);
     bill.check("CompleteMultipartUpload").await;
     s3.get(path).await.expect(200);
-    bill.check("GET of an object of two parts").await;
+    bill.check(get_row).await;
     s3.delete(path).await.expect(204);
     bill.check("DELETE of an object of two parts").await;
 }
