@@ -70,6 +70,19 @@ impl BlobTransfer<'_> {
         source: AttemptAddress,
         target: BackendId,
     ) -> Result<VerifiedReplica, CopyError> {
+        match self.copy_once(source, target).await {
+            // The target is not at fault, so it gets a new attempt at once.
+            Err(CopyError::Target(JobError::Backend(error))) if error.is_idle_close() => {}
+            copied => return copied,
+        }
+        self.copy_once(source, target).await
+    }
+
+    async fn copy_once(
+        &self,
+        source: AttemptAddress,
+        target: BackendId,
+    ) -> Result<VerifiedReplica, CopyError> {
         let BlobContent { stored, crc, .. } = *self.content;
         // Reserve capacity first, so a full target costs no read. A source that fails before the put costs no
         // deletion.
