@@ -219,7 +219,7 @@ impl Fixture {
     }
 }
 
-fn physical(epoch: u64, number: u64) -> PhysicalKey {
+pub(crate) fn physical(epoch: u64, number: u64) -> PhysicalKey {
     let spread = number.wrapping_mul(0x9E37_79B9_7F4A_7C15).to_be_bytes();
     let mut random = [0; BlobId::RANDOM_BYTES];
     random[..8].copy_from_slice(&spread);

@@ -65,7 +65,7 @@ pub struct AttachedBackend {
     pub(super) latest_probe: Mutex<Option<Probe>>,
     pub(super) idle_check: Mutex<Option<IdleCheck>>,
     pub(super) retries: RetryBudget,
-    pub(super) response_times: ResponseTimes,
+    pub(crate) response_times: ResponseTimes,
     pub(crate) put_hedging: PutHedging,
     pub(crate) condition: DiskCondition,
     /// Ignored for disks.

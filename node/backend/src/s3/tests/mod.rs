@@ -1,5 +1,6 @@
 mod answers;
 mod dialects;
+mod idle;
 mod plain;
 mod probing;
 mod reprobing;

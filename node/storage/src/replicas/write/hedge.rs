@@ -48,7 +48,7 @@ impl PutHedging {
     }
 
     /// Pays for one hedge, if it can.
-    pub(super) fn withdraw(&self) -> bool {
+    pub(crate) fn withdraw(&self) -> bool {
         self.budget.withdraw(1)
     }
 }

@@ -4,6 +4,7 @@ mod doubted;
 mod failing;
 mod placing;
 mod providers;
+mod resending;
 mod running_on;
 mod silent;
 mod slow;
