@@ -78,6 +78,16 @@ impl<B: Backend> Faulty<B> {
                 self.inner.put(key, body, options).await?;
                 Err(self.error(make, Operation::Put, key))
             }
+            Fault::Reset { keep, error } => {
+                let mut body = body;
+                let mut taken = 0;
+                while taken < keep
+                    && let Some(Ok(piece)) = body.next().await
+                {
+                    taken += piece.len();
+                }
+                Err(self.error(error, Operation::Put, key))
+            }
             Fault::Truncate { keep } => {
                 let whole = self.take(key, body).await?;
                 let kept = whole.slice(..whole.len().min(keep));

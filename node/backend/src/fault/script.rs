@@ -69,7 +69,7 @@ pub enum Fault {
         /// Bytes that are kept.
         keep: usize,
     },
-    /// Get: the connection breaks after so many bytes.
+    /// Put, get: the connection breaks after so many bytes.
     Reset {
         /// Bytes that come before.
         keep: usize,
