@@ -131,6 +131,7 @@ async fn every_operation_costs_what_the_reference_says() {
         object(&s3, length, &mut bill).await;
     }
     successive_ranges(&s3, &mut bill).await;
+    parallel_put(&s3, &mut bill).await;
     upload(&s3, [5 << 20, 100], "GET of an object of two parts", &mut bill).await;
     // After the first 8 MiB, each part has one range left, so the count does not depend on the client's speed.
     upload(
@@ -200,6 +201,22 @@ async fn successive_ranges(s3: &Client, bill: &mut Bill<'_>) {
         .await;
     s3.delete(path).await.expect(204);
     bill.check("DELETE").await;
+}
+
+async fn parallel_put(s3: &Client, bill: &mut Bill<'_>) {
+    const HALF: usize = 12 << 20;
+    let path = "/costs/cut";
+    let body = cluster_tests_kit::data::random_bytes(2, 2 * HALF);
+    s3.put(path, body.clone()).await.expect(200);
+    bill.check("PUT of 24 MiB").await;
+    for (index, half) in body.chunks(HALF).enumerate() {
+        let range = format!("bytes={}-{}", index * HALF, (index + 1) * HALF - 1);
+        let response = s3.send(Method::GET, path, &[], &[("range", &*range)], "").await;
+        assert!(response.expect(206).body == half, "{range}");
+        bill.check("GET of one half of a PUT of 24 MiB").await;
+    }
+    s3.delete(path).await.expect(204);
+    bill.check("DELETE of a PUT of 24 MiB").await;
 }
 
 async fn upload(s3: &Client, parts: [usize; 2], get_row: &'static str, bill: &mut Bill<'_>) {

@@ -1,6 +1,8 @@
 //! Rebuilds from only the backends and the master key.
 
 use api_s3::port::Error;
+use node_backend::fault::{Fault, When};
+use node_backend::{ErrorKind, Operation};
 use node_storage::testing::conditions;
 
 use super::*;
@@ -64,6 +66,64 @@ async fn every_object_is_back_with_all_its_copies_and_nothing_else() {
         assert_eq!(found(&world, FindingKind::Superseded), [""; 0]);
         finish(world).await;
     }
+}
+
+/// Providers to which a PUT of [`CUT_LENGTH`] is sent as 16 blobs, the most there can be.
+async fn site_that_cuts(options: Options) -> Site {
+    let site = Site::new(options).await;
+    site.old.attached.scale_extra_sizes(1 << 10);
+    site.old.change_policy(|policy| {
+        for backend in &mut policy.backends {
+            backend.is_provider = true;
+        }
+    });
+    site
+}
+
+const CUT_LENGTH: usize = 128 << 10;
+
+#[tokio::test]
+async fn a_put_that_was_sent_in_parallel_is_reassembled() {
+    let site = site_that_cuts(Options::two_copies()).await;
+    site.put("first", 1).await;
+    // The retry leaves one blob twice on a provider.
+    let lost = Fault::FailAfter(|| ErrorKind::Unavailable);
+    site.old.backends[0].script.on(Operation::Put, When::Nth(3), lost);
+    let body = bytes(2, CUT_LENGTH);
+    site.old.put("cut", &body).await.unwrap();
+    let blobs = site.old.blobs_of("cut");
+    assert_eq!(blobs.len(), 16);
+    let before = site.old.rows();
+
+    let world = site.rebuild().await;
+    assert!(world.get("cut").await.unwrap() == body);
+    assert_eq!(world.blobs_of("cut"), blobs);
+    assert!(blobs.iter().all(|blob| world.blob(*blob).replicas.len() == 2));
+    let after = world.rows();
+    for (key, object) in before.current {
+        assert_eq!(after.current[&key].etag, object.etag);
+    }
+    finish(world).await;
+}
+
+#[tokio::test]
+async fn a_parallel_put_that_lost_a_blob_supersedes_nothing() {
+    let mut site = site_that_cuts(Options::default()).await;
+    site.put("key", 1).await;
+    // The last blob but one fails for good after its last byte, when the last blob has been received too.
+    let denied = Fault::Reset {
+        keep: usize::MAX,
+        error: || ErrorKind::Denied,
+    };
+    site.old.backends[0]
+        .script
+        .on(Operation::Put, When::Nth(15), denied);
+    site.old.put("key", &bytes(2, CUT_LENGTH)).await.unwrap_err();
+    site.old.quiet().await;
+
+    let world = site.rebuild().await;
+    assert_holds(&world, "key", 1).await;
+    finish(world).await;
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 mod doubted;
 mod failing;
+mod parallel;
 mod placing;
 mod providers;
 mod resending;
