@@ -21,7 +21,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-use crate::cluster::{PeerRun, Row, Server};
+use crate::cluster::{DistantRow, PeerRun, Profile, Row, Server};
 use crate::suite::{Part, Plan};
 
 /// Benchmark Holdfast against its baselines.
@@ -79,6 +79,12 @@ struct SuiteArguments {
     /// Run only these servers in the peers benchmark (comma-separated). Without minio, speed omits it too.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Server::value_variants().to_vec())]
     servers: Vec<Server>,
+    /// Run only these rows of the distant benchmark (comma-separated).
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = DistantRow::value_variants().to_vec())]
+    distant_rows: Vec<DistantRow>,
+    /// The network of the distant benchmark.
+    #[arg(long, value_enum, default_value_t = Profile::Regional)]
+    profile: Profile,
     /// Size in MiB of a large body sent to a provider or erasure-coded, and of the total data moved by repair, drain
     /// and migration.
     #[arg(long, default_value_t = 1_024)]
@@ -115,6 +121,8 @@ fn run_suite(arguments: SuiteArguments) -> ExitCode {
         buckets,
         rows,
         servers,
+        distant_rows,
+        profile,
         mebibytes,
         only,
     } = arguments;
@@ -132,6 +140,8 @@ fn run_suite(arguments: SuiteArguments) -> ExitCode {
         buckets,
         rows,
         servers,
+        distant_rows,
+        profile,
         mebibytes,
     };
     let mut report = report::Report::default();
@@ -165,12 +175,18 @@ fn keep_logs(plan: &Plan, out: &std::path::Path) {
     ] {
         let _ = std::fs::copy(plan.disk.join(folder).join("holdfast.log"), out.join(name));
     }
-    if let Ok(nodes) = std::fs::read_dir(plan.disk.join("savings")) {
+    for (folder, prefix) in [
+        ("savings", ""),
+        ("distant/init", "distant-"),
+        ("distant-copies/init", "distant-copies-"),
+    ] {
+        let nodes = std::fs::read_dir(plan.disk.join(folder)).into_iter().flatten();
         for node in nodes.flatten() {
-            let target = out.join(node.file_name()).with_extension("log");
+            let target = out.join(format!("{prefix}{}.log", node.file_name().display()));
             let _ = std::fs::copy(node.path().join("holdfast.log"), target);
         }
     }
+    let _ = std::fs::copy(plan.disk.join("rclone/rclone.log"), out.join("rclone.log"));
 }
 
 fn finish(report: &report::Report, out: &std::path::Path) -> ExitCode {

@@ -35,6 +35,14 @@ impl Presigner {
         }
     }
 
+    /// Another signer of the same key, dated now.
+    pub(crate) fn renewed(&self) -> Presigner {
+        Presigner {
+            session_token: self.session_token.clone(),
+            ..Presigner::new(&self.access_key, &self.secret_key, &self.host)
+        }
+    }
+
     /// The request target (path and query) of `method` on `path` with the given query parameters.
     pub(crate) fn target(&self, method: &str, path: &str, query: &[(&str, &str)]) -> String {
         let headers = sigv4::headers(&[("host", self.host.as_str())]);

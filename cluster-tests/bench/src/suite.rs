@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use md5::{Digest, Md5};
 
-use crate::cluster::{Row, Server};
+use crate::cluster::{DistantRow, Profile, Row, Server};
 use crate::load::Outcome;
 use crate::report::Report;
 use crate::servers::ServerError;
@@ -106,14 +106,11 @@ pub(crate) enum Part {
     ProviderSmall,
     /// Three nodes over s3s-fs: large bodies, compared with direct access.
     ProviderHuge,
-    /// Three nodes over s3s-fs behind a delay proxy, with one replica and with two.
-    ProviderDistant,
-    /// Three nodes over two providers that sometimes stall: tail latency of GETs, and multipart read-ahead.
-    Hedging,
+    /// Three nodes over distant providers, compared with direct access and rclone, and their background copies.
+    #[value(aliases = ["provider-distant", "hedging", "distant-moves"])]
+    Distant,
     /// Repair and drain, compared with rclone.
     Moves,
-    /// Repair and drain behind a delay proxy.
-    DistantMoves,
     /// A drain and a migration of 4 KiB objects: their rates beside clients, and the clients' latency.
     Background,
     /// The costliest bucket policies that are accepted, evaluated in this process.
@@ -147,6 +144,10 @@ pub(crate) struct Plan {
     pub(crate) rows: Vec<Row>,
     /// The columns of [`Part::Peers`].
     pub(crate) servers: Vec<Server>,
+    /// The rows of [`Part::Distant`].
+    pub(crate) distant_rows: Vec<DistantRow>,
+    /// The network of [`Part::Distant`].
+    pub(crate) profile: Profile,
     /// MiB of a long body that goes to a provider, and of all that repair and drain move.
     pub(crate) mebibytes: usize,
 }
@@ -178,6 +179,9 @@ pub(crate) enum SuiteError {
     /// MinIO is not installed.
     #[error("minio or curl is not on PATH; `make bench` installs MinIO if micromamba is available")]
     NoMinio,
+    /// rclone is not installed, or too old.
+    #[error("no rclone with `serve s3` is on PATH; `make bench` installs one if micromamba is available")]
+    NoRclone,
     /// Distributed MinIO did not become healthy.
     #[error("the MinIO cluster did not start: {0}")]
     MinioCluster(String),
@@ -297,6 +301,13 @@ mod tests {
     fn keys_of_the_large_bucket_have_forty_bytes() {
         let key = million_key(123_456);
         assert_eq!(key.trim_start_matches(&format!("/{BUCKET}/")).len(), 40);
+    }
+
+    #[test]
+    fn earlier_names_select_the_distant_benchmark() {
+        for name in ["provider-distant", "hedging", "distant-moves"] {
+            assert_eq!(clap::ValueEnum::from_str(name, false), Ok(Part::Distant));
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@ fn every_part_over_providers_gives_its_figures() {
     let test = std::env::current_exe().unwrap();
     let build = test.ancestors().nth(2).unwrap();
     let arguments = "suite --holdfast ./holdfast --state-size unused --out bench-smoke --seconds 1 --rounds 1 --objects 100 \
-                     --mebibytes 16 --only provider-small,provider-huge,provider-distant,moves,distant-moves,background";
+                     --mebibytes 16 --only provider-small,provider-huge,moves,background";
     let mut bench = Command::new(build.join("holdfast-bench"));
     assert!(
         bench
@@ -19,7 +19,29 @@ fn every_part_over_providers_gives_its_figures() {
             .success()
     );
     let report = std::fs::read_to_string(build.join("bench-smoke/report.txt")).unwrap();
-    assert_eq!(report.lines().count(), 23, "{report}");
+    assert_eq!(report.lines().count(), 15, "{report}");
+    assert!(!report.contains("NaN"), "{report}");
+}
+
+#[test]
+#[ignore = "takes minutes, and needs MinIO, rclone with `serve s3` and `cargo build --workspace --bins`"]
+fn distant_gives_every_row() {
+    let test = std::env::current_exe().unwrap();
+    let build = test.ancestors().nth(2).unwrap();
+    let arguments = "suite --holdfast ./holdfast --state-size unused --out bench-smoke-distant --objects 100 --only distant";
+    let mut bench = Command::new(build.join("holdfast-bench"));
+    bench.current_dir(build).args(arguments.split(' '));
+    assert!(bench.status().unwrap().success());
+    let report = std::fs::read_to_string(build.join("bench-smoke-distant/report.txt")).unwrap();
+    assert_eq!(report.matches("| two providers |").count(), 18, "{report}");
+    for job in [
+        "| Repair |",
+        "| Off-site copy |",
+        "| Drain |",
+        "| Off-site copy beside",
+    ] {
+        assert!(report.contains(job), "{report}");
+    }
     assert!(!report.contains("NaN"), "{report}");
 }
 

@@ -4,6 +4,7 @@
 mod buckets;
 mod compare;
 mod counts;
+mod distant;
 mod faults;
 mod growth;
 mod history;
@@ -42,6 +43,7 @@ use crate::suite::{
     ACCESS_KEY, BUCKET, CLIENTS, KIB_4, MIB, Part, Plan, SECRET_KEY, SMALL_OBJECTS, SuiteError, checked,
     noise, object, write_files,
 };
+pub(crate) use distant::{DistantRow, Profile};
 use nodes::Nodes;
 pub(crate) use peers::{PeerRun, Row, Server};
 
@@ -108,6 +110,9 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     }
     savings::run(plan, report)?;
     providers::run(plan, report)?;
+    if wanted(Part::Distant) {
+        distant::measure(plan, report)?;
+    }
     if wanted(Part::SlowDisk) {
         slow_disk::measure(plan, report)?;
     }

@@ -161,7 +161,7 @@ impl Job<'_> {
     }
 
     fn written(&self, rig: &Rig<'_>) -> u64 {
-        rig.ways[self.target].puts()
+        rig.gates[self.target].puts()
     }
 
     /// Runs an admin command, and repeats `clients` until the job writes objects.

@@ -7,7 +7,6 @@ use cluster_tests_provider::{ACCESS_KEY, BUCKET, SECRET_KEY};
 use serde_json::json;
 
 use super::rig::{NAMES, Rig};
-use super::way::Distance;
 use crate::report::{Figure, Goal, Report};
 use crate::servers::output;
 use crate::suite::{MIB, Plan, SuiteError};
@@ -15,20 +14,14 @@ use crate::suite::{MIB, Plan, SuiteError};
 /// Copies that rclone makes at a time: the default of `replication.concurrency`.
 const TRANSFERS: &str = "5";
 
-pub(super) fn measure(plan: &Plan, distance: Distance, report: &mut Report) -> Result<(), SuiteError> {
-    let title = if distance == Distance::Near {
-        "s3s-fs"
-    } else {
-        "distant"
-    };
-    let repair = repair(plan, distance)?;
+pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
+    let repair = repair(plan)?;
     let rig = Rig::start(plan, 1)?;
     rig.leader()?.fill("large", plan.mebibytes, MIB)?;
-    rig.set(distance);
     let rclone = rclone(&rig)?;
     for (job, seconds) in [("repair", repair), ("drain", drain(&rig, NAMES[0])?)] {
         report.add(Figure {
-            name: format!("{title}: {job}, of rclone copy"),
+            name: format!("s3s-fs: {job}, of rclone copy"),
             value: 100.0 * rclone / seconds,
             unit: "%",
             goal: Goal::AtLeast(70.0),
@@ -39,12 +32,12 @@ pub(super) fn measure(plan: &Plan, distance: Distance, report: &mut Report) -> R
 }
 
 /// Seconds until what was written during an outage has its second copy.
-fn repair(plan: &Plan, distance: Distance) -> Result<f64, SuiteError> {
+fn repair(plan: &Plan) -> Result<f64, SuiteError> {
     let rig = Rig::start(plan, 2)?;
     rig.nodes.admin(&["jobs", "pause", "repair"])?;
-    rig.ways[1].set(Distance::Away);
+    rig.gates[1].set_down(true);
     rig.leader()?.fill("large", plan.mebibytes, MIB)?;
-    rig.set(distance);
+    rig.gates[1].set_down(false);
     rig.until(NAMES[1], |backend| backend["unusable_from"] == json!([]))?;
     let begun = Instant::now();
     rig.nodes.admin(&["jobs", "resume", "repair"])?;

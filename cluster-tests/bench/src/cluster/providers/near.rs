@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::distant::huge_bodies_of;
 use super::rig::{Rig, Side};
 use crate::cluster::{load, per_second};
 use crate::cpu::CpuClock;
-use crate::load::{Outcome, Until};
+use crate::load::{Load, Outcome, Requests, Until};
 use crate::report::{Figure, Goal, Report, median};
-use crate::suite::{CLIENTS, KIB_4, Plan, SMALL_OBJECTS, SuiteError, checked, noise};
+use crate::suite::{
+    CLIENTS, KIB_4, MIB, Plan, SMALL_OBJECTS, SuiteError, checked, md5_megabytes_per_second, noise,
+};
 
 /// More PUTs than `s3s-fs` takes in a second, so that each is of a new object.
 const PUTS_PER_SECOND: usize = 20_000;
@@ -44,8 +45,44 @@ pub(super) fn small_objects(plan: &Plan, report: &mut Report) -> Result<(), Suit
     Ok(())
 }
 
+/// One long body at a time, in and out.
 pub(super) fn huge_bodies(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
-    huge_bodies_of(plan, &Rig::start(plan, 1)?, "s3s-fs", 80.0, report)
+    let rig = Rig::start(plan, 1)?;
+    for (method, repeat) in [("PUT", plan.mebibytes), ("GET", 0)] {
+        let rate = |side: Side| -> Result<f64, SuiteError> {
+            let transfer = Load {
+                addresses: vec![side.address],
+                clients: 1,
+                until: Until::AllSent,
+                pace: None,
+                requests: Requests {
+                    heads: side.heads(method, "huge", 1, repeat * MIB),
+                    block: noise(MIB),
+                    repeat,
+                },
+            };
+            Ok(checked("transfer a long body", transfer.run()?)?.megabytes_per_second)
+        };
+        let (mut ours, mut direct) = (Vec::new(), Vec::new());
+        let (nodes, provider) = (CpuClock::of(rig.nodes.pids()), CpuClock::of_this_process());
+        for _ in 0..plan.rounds {
+            ours.push(rate(rig.leader()?)?);
+            direct.push(rate(rig.direct(0))?);
+        }
+        let detail = json!({
+            "nodes_cpu_seconds_per_body": nodes.elapsed_seconds() / plan.rounds as f64,
+            "provider_and_generator_cpu_seconds_per_body": provider.elapsed_seconds() / (2 * plan.rounds) as f64,
+            "megabytes_per_second": { "holdfast": ours, "direct": direct, "md5": md5_megabytes_per_second(&noise(MIB), 64) },
+        });
+        report.add(Figure {
+            name: format!("s3s-fs: {} MiB {method}, of direct", plan.mebibytes),
+            value: 100.0 * median(ours) / median(direct),
+            unit: "%",
+            goal: Goal::AtLeast(80.0),
+            detail,
+        });
+    }
+    Ok(())
 }
 
 /// Alternating rounds of both sides. The CPU seconds of the generator include those of the provider.

@@ -9,7 +9,7 @@ use cluster_tests_kit::wait;
 use cluster_tests_provider::{ACCESS_KEY, BUCKET, Provider, SECRET_KEY};
 use serde_json::Value;
 
-use super::way::{Distance, Way};
+use super::gate::Gate;
 use crate::cluster::nodes::{Nodes, data_in};
 use crate::cluster::{HOST, head, send_all, signer};
 use crate::presign::Presigner;
@@ -26,7 +26,7 @@ pub(super) const JOB_LIMIT: Duration = Duration::from_secs(600);
 pub(super) struct Rig<'a> {
     pub(super) nodes: Nodes<'a>,
     pub(super) providers: Vec<Provider>,
-    pub(super) ways: [Arc<Way>; 2],
+    pub(super) gates: [Arc<Gate>; 2],
     _folders: Folders,
 }
 
@@ -76,13 +76,13 @@ impl<'a> Rig<'a> {
     pub(super) fn start_with(plan: &'a Plan, copies: usize, settings: &str) -> Result<Self, SuiteError> {
         let folders = Folders([&plan.memory, &plan.disk].map(|folder| folder.join("providers")));
         let [bytes, metadata] = &folders.0;
-        let ways = NAMES.map(|name| Arc::new(Way::to(name)));
+        let gates = NAMES.map(|_| Arc::<Gate>::default());
         let (mut providers, mut storage) = (Vec::new(), "backends:\n".to_owned());
-        for (name, way) in NAMES.iter().zip(&ways) {
+        for (name, gate) in NAMES.iter().zip(&gates) {
             let provider = Provider::start_at(
                 &bytes.join(name),
                 (Ipv4Addr::LOCALHOST, 0).into(),
-                Arc::<Way>::clone(way),
+                Arc::<Gate>::clone(gate),
             )?;
             // Unsigned, as over TLS and as the generator sends them.
             storage += &format!(
@@ -100,7 +100,7 @@ impl<'a> Rig<'a> {
         let rig = Self {
             nodes,
             providers,
-            ways,
+            gates,
             _folders: folders,
         };
         for name in NAMES {
@@ -123,12 +123,6 @@ impl<'a> Rig<'a> {
         Side {
             address: self.providers[provider].address(),
             signer,
-        }
-    }
-
-    pub(super) fn set(&self, distance: Distance) {
-        for way in &self.ways {
-            way.set(distance);
         }
     }
 
