@@ -130,7 +130,8 @@ async fn every_operation_costs_what_the_reference_says() {
     for length in [4_096, 2 << 20] {
         object(&s3, length, &mut bill).await;
     }
-    successive_ranges(&s3, &mut bill).await;
+    // On another node, so that none sends the 20 GETs after which it may hedge one.
+    successive_ranges(&s3, &cluster.client((follower + 1) % 3), &mut bill).await;
     parallel_put(&s3, &mut bill).await;
     upload(&s3, [5 << 20, 100], "GET of an object of two parts", &mut bill).await;
     // After the first 8 MiB, each part has one range left, so the count does not depend on the client's speed.
@@ -186,7 +187,7 @@ async fn object(s3: &Client, length: usize, bill: &mut Bill<'_>) {
     bill.check("DELETE").await;
 }
 
-async fn successive_ranges(s3: &Client, bill: &mut Bill<'_>) {
+async fn successive_ranges(s3: &Client, reader: &Client, bill: &mut Bill<'_>) {
     const RANGE: usize = 128 << 10;
     let path = "/costs/scanned";
     let body = cluster_tests_kit::data::random_bytes(1, 8 << 20);
@@ -194,7 +195,9 @@ async fn successive_ranges(s3: &Client, bill: &mut Bill<'_>) {
     bill.check("PUT").await;
     for (index, expected) in body.chunks(RANGE).enumerate() {
         let range = format!("bytes={}-{}", index * RANGE, (index + 1) * RANGE - 1);
-        let response = s3.send(Method::GET, path, &[], &[("range", &*range)], "").await;
+        let response = reader
+            .send(Method::GET, path, &[], &[("range", &*range)], "")
+            .await;
         assert!(response.expect(206).body == expected, "{range}");
     }
     bill.check("GETs of an object of 8 MiB in 64 successive ranges")
@@ -211,7 +214,9 @@ async fn parallel_put(s3: &Client, bill: &mut Bill<'_>) {
     bill.check("PUT of 24 MiB").await;
     for (index, half) in body.chunks(HALF).enumerate() {
         let range = format!("bytes={}-{}", index * HALF, (index + 1) * HALF - 1);
-        let response = s3.send(Method::GET, path, &[], &[("range", &*range)], "").await;
+        let response = reader
+            .send(Method::GET, path, &[], &[("range", &*range)], "")
+            .await;
         assert!(response.expect(206).body == half, "{range}");
         bill.check("GET of one half of a PUT of 24 MiB").await;
     }

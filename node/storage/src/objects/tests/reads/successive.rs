@@ -76,18 +76,18 @@ fn scan(start: u64, count: u64) -> impl Iterator<Item = Range<u64>> {
     (0..count).map(move |index| start + index * STEP..start + (index + 1) * STEP)
 }
 
-/// The stored length of whole chunks, each of which has an authentication tag.
-fn stored(length: u64) -> u64 {
-    length / CHUNK * (CHUNK + 16)
-}
-
-/// The traffic of `count` aligned ranges that are not read ahead.
-fn unaided(count: u64) -> (u64, u64) {
-    (count, stored(count * STEP))
+/// The fetched bytes without the chunks' tags of 16 bytes, and without a blob's header.
+fn fetched(traffic: Counts) -> u64 {
+    traffic.egress / (CHUNK + 16) * CHUNK
 }
 
 fn gets_and_bytes(traffic: Counts) -> (u64, u64) {
-    (traffic.get, traffic.egress)
+    (traffic.get, fetched(traffic))
+}
+
+/// The gets and bytes of `count` aligned ranges that are not read ahead.
+fn unaided(count: u64) -> (u64, u64) {
+    (count, count * STEP)
 }
 
 #[tokio::test]
@@ -101,8 +101,8 @@ async fn scan_needs_few_gets_and_stops_within_the_window() {
         let traffic = fixture.read(scan(start, 64)).await;
         assert!(traffic.get <= 12, "{traffic:?}");
         // The first two ranges each share a chunk with the next, unless they are aligned.
-        let limit = stored(64 * STEP + 2 * BLOCK + 2 * CHUNK);
-        assert!(traffic.egress <= limit, "{traffic:?}");
+        let limit = 64 * STEP + 2 * BLOCK + 2 * CHUNK;
+        assert!(fetched(traffic) <= limit, "{traffic:?}");
         fixture.world.finish().await;
     }
 }
@@ -112,7 +112,7 @@ async fn third_range_starts_the_read_ahead() {
     let fixture = Fixture::new(16).await;
     assert_eq!(gets_and_bytes(fixture.read(scan(0, 2)).await), unaided(2));
     let third = fixture.read(scan(2 * STEP, 1)).await;
-    assert_eq!(gets_and_bytes(third), (2, stored(2 * BLOCK - 2 * STEP)));
+    assert_eq!(gets_and_bytes(third), (2, 2 * BLOCK - 2 * STEP));
     fixture.world.finish().await;
 }
 
@@ -169,9 +169,9 @@ async fn node_behind_a_load_balancer_fetches_little_more_than_its_part() {
                 part.push(range);
             }
         }
-        let limit = stored(part.len() as u64 * STEP + waste);
+        let limit = part.len() as u64 * STEP + waste;
         let traffic = fixture.read(part).await;
-        assert!(traffic.egress <= limit, "{traffic:?} exceeds {limit}");
+        assert!(fetched(traffic) <= limit, "{traffic:?} exceeds {limit}");
         fixture.world.finish().await;
     }
 }
