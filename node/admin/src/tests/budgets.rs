@@ -21,11 +21,11 @@ use super::{admin_service, file};
 use crate::census::Caller;
 use crate::status::health::has_unreachable_blobs;
 
-async fn health(world: &World) -> Health {
+pub(super) async fn health(world: &World) -> Health {
     Box::pin(admin_service(world).assess()).await.1
 }
 
-fn message(health: &Health, code: Code) -> Option<&str> {
+pub(super) fn message(health: &Health, code: Code) -> Option<&str> {
     let mut findings = health.assessment.as_ref()?.findings.iter();
     Some(&findings.find(|found| found.code == code.name())?.what)
 }

@@ -20,6 +20,7 @@ mod questions;
 mod reach;
 mod rechecks;
 mod replication;
+mod reservations;
 mod sample;
 mod settings;
 mod sign_on;

@@ -10,6 +10,7 @@ mod policies;
 mod rechecks;
 mod removed;
 mod repair_cost;
+mod reservations;
 mod restorable;
 mod split;
 mod topology;
@@ -29,6 +30,7 @@ use raft_types::records::{BackendState, StorageClass};
 use raft_types::{BackendId, BackendName};
 
 use self::repair_cost::RepairCost;
+use self::reservations::{explain_stranded, stranded_advice};
 use self::writes::WriteScope;
 use super::{Facts, failed_check, listed};
 use crate::census::{Census, Layout, Placement};
@@ -322,6 +324,8 @@ impl<'a> Findings<'a> {
         let nodes: Vec<_> = recent.map(|received| &received.report.about).collect();
         let space_use = SpaceUse::read(self.view)?;
         let mut garbage_at_quota = 0;
+        let mut stranded_at_quota = 0;
+        let mut all_stranded = 0;
         let mut at_quota = Vec::new();
         let mut below_quota = Vec::new();
         for backend in self
@@ -333,13 +337,16 @@ impl<'a> Findings<'a> {
             if !is_active && backend.row.state != BackendState::Draining {
                 continue;
             }
-            let backend = backend.with_reports(nodes.iter().copied());
+            let mut backend = backend.with_reports(nodes.iter().copied());
             let split = backend.split(self.view)?;
             self.add_split(&backend, split);
+            let stranded = self.deduct_reservations(&mut backend)?;
+            all_stranded += stranded;
             let name = backend.row.name.as_str();
             if is_active && backend.is_near_quota(0) {
                 at_quota.push(name.to_owned());
                 garbage_at_quota += backend.reclaimable();
+                stranded_at_quota += stranded;
             } else if is_active {
                 below_quota.push(backend.row.name.clone());
             }
@@ -370,15 +377,19 @@ impl<'a> Findings<'a> {
         if !at_quota.is_empty() && below_quota.len() < self.health.replication_factor as usize {
             let what = format!(
                 "too few backends have space for new replicas: {} at 95 % of quota_bytes or more; raise it with \
-                 `holdfast admin backends set {} --quota SIZE`, free space or add a backend{}",
+                 `holdfast admin backends set {} --quota SIZE`, free space or add a backend{}{}",
                 at_quota.join(", "),
                 at_quota[0],
+                explain_stranded(stranded_at_quota),
                 space_use.remedies(garbage_at_quota)
             );
             self.add(Code::QuotaFull, what);
         }
         self.class_space(&below_quota);
         self.advise_on_space(&space_use);
+        if all_stranded > 0 {
+            self.health.space_advice.push(stranded_advice(all_stranded));
+        }
         Ok(())
     }
 

@@ -8,6 +8,7 @@ use raft_types::records::StorageClass;
 use raft_types::{BackendName, BucketName};
 
 use super::Findings;
+use super::reservations::explain_stranded;
 use crate::holders::Holders;
 use crate::service::is_recent;
 use crate::status::listed;
@@ -51,9 +52,21 @@ impl WriteScope {
 
 /// A backend that is active, reachable and not cordoned.
 pub(super) struct WriteTarget {
+    /// Its quota excludes the reservations that a write cannot claim.
     pub(super) backend: BackendView,
     pub(super) is_over_budget: bool,
     is_full: bool,
+    /// The quota that stopped nodes have left reserved.
+    stranded: u64,
+}
+
+/// A write that lacks space has garbage collected first.
+fn is_full(backend: &BackendView, write: u64) -> bool {
+    let in_quota = backend.quota.map(|quota| quota.saturating_sub(backend.kept()));
+    let on_disk = backend
+        .disk
+        .map(|disk| disk.usable.saturating_add(backend.reclaimable()));
+    in_quota.into_iter().chain(on_disk).any(|free| free < write)
 }
 
 impl Findings<'_> {
@@ -68,15 +81,14 @@ impl Findings<'_> {
         let mut targets = Vec::new();
         for backend in backends.survey_rows(self.view, &facts.backends)? {
             if backend.is_open() && holders.is_reachable(backend.id) && !backend.condition.refuses_writes {
-                let backend = backend.with_reports(nodes.iter().copied());
+                let mut backend = backend.with_reports(nodes.iter().copied());
+                let stranded = self.deduct_reservations(&mut backend)?;
                 let average = backend.counters.stored_bytes / backend.counters.replicas.max(1);
                 let typical = average.clamp(1, LARGEST_TYPICAL_WRITE);
                 targets.push(WriteTarget {
                     is_over_budget: backends.is_spent_for_put(backend.id, typical),
-                    // A write that lacks space has garbage collected first.
-                    is_full: backend
-                        .room()
-                        .is_some_and(|room| room.saturating_add(backend.reclaimable()) < typical),
+                    is_full: is_full(&backend, typical),
+                    stranded,
                     backend,
                 });
             }
@@ -121,15 +133,17 @@ struct Verdict {
 
 /// `None` unless writes are refused, or a budget costs them a replica.
 fn verdict(policy: &StoragePolicy, scope: &WriteScope, targets: &[WriteTarget]) -> Option<Verdict> {
-    let with_room = targets
+    let in_scope = targets
         .iter()
-        .filter(|target| !target.is_full && scope.backends.contains(&target.backend.row.name));
-    let (spent, usable): (Vec<_>, Vec<_>) = with_room.partition(|target| target.is_over_budget);
+        .filter(|target| scope.backends.contains(&target.backend.row.name));
+    let (full, with_room): (Vec<_>, Vec<_>) = in_scope.partition(|target| target.is_full);
+    let (spent, usable): (Vec<_>, Vec<_>) = with_room.into_iter().partition(|target| target.is_over_budget);
     let names = listed(spent.iter().map(|target| target.backend.row.name.as_str()));
     let needed = policy.fewest_replicas(scope.factor);
     if usable.len() < needed && !scope.backends.is_empty() {
         let why = if spent.is_empty() {
-            "too few backends are reachable, open and have free capacity".to_owned()
+            let stranded = explain_stranded(full.iter().map(|target| target.stranded).sum());
+            format!("too few backends are reachable, open and have free capacity{stranded}")
         } else {
             format!("a monthly budget is spent at {names}")
         };
