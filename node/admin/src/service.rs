@@ -12,7 +12,7 @@ use node_server::lifecycle::chain;
 use node_storage::jobs::LocalNodeStatus;
 use node_storage::keys::BucketKeys;
 use node_storage::metadata::Metadata;
-use node_storage::node_report::NodeReport;
+use node_storage::node_report::{NodeReport, read_refusals};
 use node_storage::replicas::{Backends, BlobReader};
 use raft::{ExecuteError, Member, Overview, Report, View};
 use raft_machine::{Fault, ReadTables, queries};
@@ -73,6 +73,8 @@ pub struct AdminService {
 pub(crate) struct ReceivedReport {
     pub(crate) age: Duration,
     pub(crate) report: NodeReport,
+    /// The providers that refuse its reads. `None` from releases up to 0.6.0.
+    pub(crate) read_refusals: Option<Vec<raft_types::BackendId>>,
     /// The leader's applied index when it received the report.
     pub(crate) leader_applied: u64,
 }
@@ -145,6 +147,7 @@ pub(crate) fn by_node(
             let received = ReceivedReport {
                 age: report.age,
                 report: NodeReport::decode(report.content.clone()),
+                read_refusals: read_refusals(report.content.clone()),
                 leader_applied: report.leader_applied,
             };
             Some((node_of(report.session)?.0, received))

@@ -74,6 +74,7 @@ impl AdminService {
         let own = ReceivedReport {
             age: Duration::ZERO,
             leader_applied: applied,
+            read_refusals: None,
             report: NodeReport {
                 about: self.local_status.describe(applied, self.keys.locked()),
                 ..NodeReport::default()

@@ -206,6 +206,34 @@ impl SpaceReport {
     }
 }
 
+/// Follows the encoded [`NodeReport`] too, and shares its tags with [`Wire`].
+#[derive(Clone, PartialEq, Message)]
+struct RefusalWire {
+    #[prost(message, optional, tag = "151")]
+    reads: Option<BackendList>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct BackendList {
+    #[prost(uint32, repeated, tag = "1")]
+    ids: Vec<u32>,
+}
+
+/// Appends the providers that refuse reads to an encoded report.
+pub(crate) fn with_read_refusals(content: &[u8], providers: &[BackendId]) -> Bytes {
+    let ids = providers.iter().map(|provider| provider.0).collect();
+    let wire = RefusalWire {
+        reads: Some(BackendList { ids }),
+    };
+    [content, &wire.encode_to_vec()].concat().into()
+}
+
+/// The providers that refuse the reads of a report's sender. `None` from releases up to 0.6.0.
+pub fn read_refusals(content: Bytes) -> Option<Vec<BackendId>> {
+    let list = RefusalWire::decode(content).ok()?.reads?;
+    Some(list.ids.into_iter().map(BackendId).collect())
+}
+
 /// The space of a directory backend, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 #[non_exhaustive]
@@ -451,7 +479,13 @@ mod tests {
         assert_eq!(SpaceReport::within(report.encode()), None);
         let extended = SpaceReport::default().encode_after(&report);
         assert_eq!(NodeReport::decode(extended.clone()), report);
-        assert_eq!(SpaceReport::within(extended), Some(SpaceReport::default()));
+        assert_eq!(read_refusals(extended.clone()), None);
+        for providers in [vec![], vec![BackendId(1)]] {
+            let full = with_read_refusals(&extended, &providers);
+            assert_eq!(NodeReport::decode(full.clone()), report);
+            assert_eq!(SpaceReport::within(full.clone()), Some(SpaceReport::default()));
+            assert_eq!(read_refusals(full), Some(providers));
+        }
         assert_eq!(
             NodeReport::decode(Bytes::from_static(b"\xff\xff")),
             NodeReport::default()

@@ -32,7 +32,6 @@ use super::failed;
 use crate::administrator::Administrator;
 use crate::service::{AdminService, fault, name_of};
 use crate::settings::refused;
-use crate::status::health::has_unreachable_blobs;
 
 /// The maximum lifetime of an invitation, and how long a machine has to start after it has redeemed one.
 const WEEK_MS: u64 = 7 * 86_400_000;
@@ -254,7 +253,7 @@ impl AdminService {
             }
         }
         let mut notes = plan.notes();
-        if !plan.lost.is_empty() && has_unreachable_blobs(&self.assess().await.1) {
+        if !plan.lost.is_empty() && self.has_unreachable_blobs().await {
             notes.push("warning: some objects have no reachable replica. If the old disk has survived, mount it and join again with --replace".to_owned());
         }
         let token = admin::IssueToken {

@@ -46,6 +46,13 @@ impl Tables {
     }
 }
 
+/// The result of all checks.
+pub(crate) struct Assessed {
+    pub(crate) status: ClusterStatus,
+    pub(crate) health: Health,
+    has_unreachable_blobs: bool,
+}
+
 impl Administrator {
     /// The status of a halted node. It has findings, but no figures.
     pub(crate) fn halted_status(&self) -> Option<(ClusterStatus, Health)> {
@@ -71,14 +78,17 @@ impl AdminService {
 
     /// The one list of problems, for the CLI, the console and the metrics.
     pub(crate) async fn assess_for(&self, caller: Caller) -> (ClusterStatus, Health) {
-        Box::pin(self.assess_with(caller, Tables::read)).await
+        let assessed = Box::pin(self.assess_with(caller, Tables::read)).await;
+        (assessed.status, assessed.health)
     }
 
-    pub(crate) async fn assess_with(
-        &self,
-        caller: Caller,
-        read: fn(&View) -> Tables,
-    ) -> (ClusterStatus, Health) {
+    /// Whether blobs would be unreadable even within every budget, which `unreadable_blobs` does not show.
+    pub(crate) async fn has_unreachable_blobs(&self) -> bool {
+        let assessed = Box::pin(self.assess_with(Caller::Operator, Tables::read)).await;
+        assessed.has_unreachable_blobs
+    }
+
+    pub(crate) async fn assess_with(&self, caller: Caller, read: fn(&View) -> Tables) -> Assessed {
         // Comes first, because reports would grow stale while a disk spins up.
         let disks = async {
             match caller {
@@ -192,7 +202,11 @@ impl AdminService {
         }
         status.problems = assessment.problems();
         findings.health.assessment = Some(assessment);
-        (status, findings.health)
+        Assessed {
+            status,
+            health: findings.health,
+            has_unreachable_blobs: findings.has_unreachable_blobs,
+        }
     }
 
     /// The problems that the metadata shows without any node's report.

@@ -9,17 +9,19 @@ use node_backend::{ErrorKind, Operation};
 use node_cluster::attachment::open::enter_backend;
 use node_common::findings::Code;
 use node_common::{Budget, ClassDefinition, Shortage};
+use node_storage::node_report::{About, NodeReport};
 use node_storage::replicas::{ListedBackend, was_removed};
 use node_storage::testing::{Options, World, bytes};
 use raft_machine::queries;
+use raft_types::NodeId;
 use raft_types::commands::SetBackendState;
 use raft_types::current::{Command, Outcome};
 use raft_types::records::{BackendState, Limit, Resource, StorageClass};
 
 use super::findings::{finds, shows};
+use super::status::received;
 use super::{admin_service, file};
 use crate::census::Caller;
-use crate::status::health::has_unreachable_blobs;
 
 pub(super) async fn health(world: &World) -> Health {
     Box::pin(admin_service(world).assess()).await.1
@@ -87,11 +89,11 @@ async fn a_spent_budget_makes_no_blob_unreachable() {
     world.limit_egress(1, 1);
     let spent = health(&world).await;
     assert_eq!(spent.unreadable_blobs, 1);
-    assert!(!has_unreachable_blobs(&spent));
+    assert!(!admin_service(&world).has_unreachable_blobs().await);
 
     world.limit_egress(1, 1 << 30);
     world.take_down(1).await;
-    assert!(has_unreachable_blobs(&health(&world).await));
+    assert!(admin_service(&world).has_unreachable_blobs().await);
     world.shutdown().await;
 }
 
@@ -185,6 +187,32 @@ async fn writes_do_not_hide_that_a_provider_refuses_reads() {
     script.end(rule);
     world.get("k").await.unwrap();
     assert_eq!(health(&world).await.unreadable_blobs, 0);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_provider_that_refuses_the_reads_of_another_node_is_not_counted() {
+    let world = World::new().await;
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    let id = world.backends[0].id;
+    let service = admin_service(&world);
+    // The encoded status of a node of release 0.6.0, with its one problem and that problem's label.
+    let encoded = b"\x1a\x36\x72\x1fprovider memory-1 refuses reads\xf2\x01\x12\x0a\x10provider-failing";
+    let in_words = NodeReport::decode(encoded.as_slice().into()).about;
+    for (about, read_refusals, is_unreadable) in [
+        (About::default(), Some(vec![id]), true),
+        (in_words.clone(), Some(Vec::new()), false),
+        (in_words, None, true),
+        (About::default(), None, false),
+    ] {
+        let mut report = received(about);
+        report.read_refusals = read_refusals;
+        let is_found = finds(&world, &service, Code::ObjectsUnreadable, |facts| {
+            facts.received.insert(NodeId(99), report);
+        });
+        assert_eq!(is_found.await, is_unreadable);
+    }
+    drop(service);
     world.shutdown().await;
 }
 

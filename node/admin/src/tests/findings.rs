@@ -25,7 +25,7 @@ use super::admin_service;
 use super::status::{assess, of, received, seat};
 use crate::census::Caller;
 use crate::status::health::Findings;
-use crate::status::{Facts, Tables};
+use crate::status::{Assessed, Facts, Tables};
 use crate::{AdminService, Administrator};
 
 type Cause = fn(&mut Facts<'_>);
@@ -306,7 +306,7 @@ async fn an_unreadable_table_neither_hides_nor_invents_problems() {
         .set_problem(Code::MemoryShort, Some("short".to_owned()));
     let service = admin_service(&world);
     for read in reads {
-        let (status, health) = Box::pin(service.assess_with(Caller::Operator, read)).await;
+        let Assessed { status, health, .. } = Box::pin(service.assess_with(Caller::Operator, read)).await;
         assert!(status.leader.is_some());
         assert_eq!(health.survivable_backend_failures, None);
         let findings = health.assessment.unwrap().findings;

@@ -52,6 +52,7 @@ pub(super) fn received(about: About) -> ReceivedReport {
             about,
             ..NodeReport::default()
         },
+        read_refusals: None,
         leader_applied: 100,
     }
 }

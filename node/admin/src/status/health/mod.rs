@@ -38,18 +38,6 @@ use crate::holders::Holders;
 use crate::service::{AdminService, fault, is_recent};
 use crate::space_use::SpaceUse;
 
-/// Tells the two findings with the code `ObjectsUnreadable` apart.
-const UNREACHABLE: &str = "have no reachable replica";
-
-/// Whether blobs would be unreadable even within every budget, which `unreadable_blobs` does not show.
-pub(crate) fn has_unreachable_blobs(health: &Health) -> bool {
-    let mut findings = health
-        .assessment
-        .iter()
-        .flat_map(|assessment| &assessment.findings);
-    findings.any(|found| found.code == Code::ObjectsUnreadable.name() && found.what.contains(UNREACHABLE))
-}
-
 pub(crate) struct Findings<'a> {
     service: &'a AdminService,
     view: &'a View,
@@ -60,6 +48,8 @@ pub(crate) struct Findings<'a> {
     pub(super) fits: Option<(u64, u32)>,
     /// Whether encryption is on, and objects from before that are known to remain.
     pub(super) has_plaintext: bool,
+    /// Whether blobs would be unreadable even within every budget.
+    pub(super) has_unreachable_blobs: bool,
 }
 
 /// The blobs that are unreadable only because these backends have spent their budgets.
@@ -114,6 +104,7 @@ impl<'a> Findings<'a> {
             list: Vec::new(),
             fits: None,
             has_plaintext: false,
+            has_unreachable_blobs: false,
         };
         let policy = service.backends.policy();
         let standard = policy.classes.defined.get(&StorageClass::Standard);
@@ -297,9 +288,10 @@ impl<'a> Findings<'a> {
         }
         let unreadable = self.health.unreadable_blobs - unaffordable.blobs;
         if unreadable > 0 {
+            self.has_unreachable_blobs = true;
             let shards = if has_classes { " and too few shards" } else { "" };
             let what = format!(
-                "{unreadable} of {total} blobs {UNREACHABLE}{shards}; bring their backends back if you can. \
+                "{unreadable} of {total} blobs have no reachable replica{shards}; bring their backends back if you can. \
                  `holdfast admin backends lost --without BACKEND` lists the objects"
             );
             self.add(Code::ObjectsUnreadable, what);

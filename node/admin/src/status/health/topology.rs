@@ -7,12 +7,22 @@ use node_common::findings::Code;
 use node_config::BackendKind;
 use node_planner::Availability;
 use node_planner::repair::Goals;
-use raft_types::BackendId;
+use raft_types::{BackendId, BackendName};
 
 use super::{Findings, survivable};
 use crate::census::{Census, failures_below};
 use crate::holders::{Holders, Spread};
-use crate::service::is_recent;
+use crate::service::{ReceivedReport, is_recent};
+
+fn reports_refusal(received: &ReceivedReport, provider: BackendId, name: &BackendName) -> bool {
+    if let Some(providers) = &received.read_refusals {
+        return providers.contains(&provider);
+    }
+    // Release 0.6.0 reports it only in these words.
+    let words = format!("provider {name} refuses reads");
+    let mut findings = received.report.about.findings().into_iter();
+    findings.any(|found| found.code == Code::ProviderFailing && found.what.contains(&words))
+}
 
 impl Findings<'_> {
     pub(super) fn links(&mut self) {
@@ -55,14 +65,10 @@ impl Findings<'_> {
         let own = &self.service.backends;
         let mut refusing = Vec::new();
         for (id, row) in &self.facts.backends {
-            let words = format!("provider {} refuses reads", row.name);
             let mut reports = self.facts.received.iter();
             let is_reported = reports.any(|(node, received)| {
                 let is_current = *node != self.facts.own.0 && is_recent(received.age);
-                is_current && received.report.can_use(*id) && {
-                    let mut findings = received.report.about.findings().into_iter();
-                    findings.any(|found| found.code == Code::ProviderFailing && found.what.contains(&words))
-                }
+                is_current && received.report.can_use(*id) && reports_refusal(received, *id, &row.name)
             });
             let condition = own.condition(*id);
             if is_reported || (condition.refuses_key && condition.is_reachable()) {
@@ -98,7 +104,7 @@ impl Findings<'_> {
         if offsite.is_some() {
             Arc::make_mut(&mut settings).offsite = None;
         }
-        let is_open = |name: &raft_types::BackendName| {
+        let is_open = |name: &BackendName| {
             let mut rows = self.facts.backends.iter();
             offsite.as_ref() != Some(name)
                 && rows.any(|(id, row)| row.name == *name && !row.cordoned && holders.is_reachable(*id))

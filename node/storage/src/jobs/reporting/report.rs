@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::jobs::next_tick;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
-use crate::node_report::{About, NodeReport};
+use crate::node_report::{About, NodeReport, with_read_refusals};
 
 /// How often. Deletions wait for it, and a backend that is being attached.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -35,6 +35,7 @@ impl Job for SendReports {
             .handle()
             .set_serving(serving.map(|(session, _)| session).collect());
         let content = shared.backends.demands.report().encode_after(&own);
+        let content = with_read_refusals(&content, &shared.backends.providers_refusing_reads());
         let session = shared.metadata.session().id();
         let failure = shared.metadata.handle().report(session, content).await.err();
         // Log once per cause, because every node fails to report while there is no leader.

@@ -2,13 +2,17 @@
 
 use std::time::Duration;
 
+use node_backend::fault::{Fault, When};
+use node_backend::{ErrorKind, Operation};
 use node_common::findings::Code;
 use raft_machine::queries;
 
 use super::scanned_rows::turn;
 use crate::jobs::backends::watch_backends::ProbeBackends;
 use crate::jobs::encryption::rotate_masters::RotateMasters;
+use crate::jobs::reporting::report::SendReports;
 use crate::jobs::scheduling::runner::Job;
+use crate::node_report::read_refusals;
 use crate::testing::{World, bytes};
 
 /// Steps the job until the code is set or clear, as `is_set` says.
@@ -47,6 +51,23 @@ async fn a_slow_backend_is_reported_while_it_is_a_provider() {
             attached.provider.lock().time_write(Duration::from_secs(100));
         }
         step_until(&world, &mut job, Code::ProviderFailing, is_provider).await;
+    }
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_node_report_lists_a_provider_that_refuses_reads() {
+    let world = World::new().await;
+    world.change_policy(|policy| policy.backends[0].is_provider = true);
+    let id = world.backends[0].id;
+    let denied = Fault::FailBefore(|| ErrorKind::Denied);
+    world.backends[0].script.on(Operation::Get, When::Always, denied);
+    for expected in [vec![], vec![id]] {
+        SendReports::default().step(&mut turn(&world)).await.unwrap();
+        let mut reports = world.handle().overview().await.unwrap().reports;
+        assert_eq!(read_refusals(reports.remove(0).content), Some(expected));
+        let provider = world.attached.get(id).unwrap();
+        provider.check_identity().await.unwrap_err();
     }
     world.shutdown().await;
 }

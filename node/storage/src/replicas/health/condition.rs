@@ -156,6 +156,13 @@ impl Backends {
         (!problems.is_empty()).then(|| problems.join("; "))
     }
 
+    pub(crate) fn providers_refusing_reads(&self) -> Vec<BackendId> {
+        let all = self.all().into_iter();
+        all.filter(|attached| self.is_provider(attached) && self.condition(attached.id).refuses_key)
+            .map(|attached| attached.id)
+            .collect()
+    }
+
     fn problem_of(&self, attached: &AttachedBackend) -> Option<String> {
         let condition = self.condition(attached.id);
         let provider = attached.provider.lock();
