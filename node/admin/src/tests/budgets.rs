@@ -7,11 +7,13 @@ use api_admin::proto::Health;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_backend::{ErrorKind, Operation};
 use node_cluster::attachment::open::enter_backend;
+use node_cluster::backup::position::Position;
 use node_common::findings::Code;
 use node_common::{Budget, ClassDefinition, Shortage};
 use node_storage::node_report::{About, NodeReport};
 use node_storage::replicas::{ListedBackend, was_removed};
 use node_storage::testing::{Options, World, bytes};
+use raft::{Clock, SystemClock};
 use raft_machine::queries;
 use raft_types::NodeId;
 use raft_types::commands::SetBackendState;
@@ -228,6 +230,31 @@ async fn a_provider_that_cannot_be_checked_gets_a_note() {
         Vec::from_iter(found.iter().map(|note| note.code)),
         [Code::ProviderUnchecked]
     );
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_delayed_backup_names_the_backend_with_the_budget() {
+    let world = World::with(Options::two_copies()).await;
+    world.change_policy(|policy| {
+        let name = policy.backends[1].name.clone();
+        policy.budgets.entry(name).or_default().budgets = vec![Budget {
+            name: "puts".to_owned(),
+            limit: Limit::new([Resource::Put], 1000),
+        }];
+    });
+    let mut position = Position::default();
+    position.incarnation = world.identity.incarnation.counter.0;
+    position.since_ms = SystemClock.now().0;
+    position.affordable_ms = position.since_ms + 3_600_000;
+    position.holders = world.backends.iter().map(|backend| backend.id.0).collect();
+    position.save(&world.metadata).await.unwrap();
+    let service = admin_service(&world);
+    service.config.lock().node.backup.enabled = true;
+    let (_, health) = service.assess().await;
+    drop(service);
+    let what = message(&health, Code::BackupDelayed).unwrap();
+    assert!(what.contains("backend memory-2 "), "{what}");
     world.shutdown().await;
 }
 

@@ -201,6 +201,7 @@ async fn status_reports_a_full_class() {
     let (status, _) = admin_service(&world).assess().await;
     let problems = format!("{:?}", status.problems);
     assert!(problems.contains("storage class STANDARD"), "{problems}");
+    assert!(problems.contains("unlike memory-1;"), "{problems}");
     assert!(shows(&world, Code::ClassFull).await);
     world.finish().await;
 }

@@ -31,6 +31,22 @@ pub(super) fn render(status: &ClusterStatus, health: Option<&Health>) -> String 
 }
 
 /// The notes that are not printed yet, then the problems, on one line each.
+/// Only the findings name the backends. Releases up to 0.5.0 send just the time.
+fn backup_delays(health: &Health, until_ms: u64) -> String {
+    let findings = health
+        .assessment
+        .iter()
+        .flat_map(|assessment| &assessment.findings);
+    let lines: Vec<_> = findings
+        .filter(|found| found.code == Code::BackupDelayed.name())
+        .map(|found| format!("{} [{}]\n", found.what, found.code))
+        .collect();
+    if lines.is_empty() {
+        return format!("{}\n", sentences::backup_delayed(until_ms));
+    }
+    lines.concat()
+}
+
 fn findings(status: &ClusterStatus, assessment: Option<&Assessment>) -> String {
     let problem = |node: Option<&str>, what: &str| format!("! {}: {what}", node.unwrap_or("cluster"));
     let mut notes = Vec::new();
@@ -205,7 +221,7 @@ fn details(health: &Health) -> String {
             out += &format!("that is less than backup.restore_window, because {reason} [{code}]\n");
         }
         if let Some(next) = span.delayed_until_ms {
-            out += &format!("{}\n", sentences::backup_delayed(next));
+            out += &backup_delays(health, next);
         }
     }
     out += &history(health);
@@ -233,6 +249,18 @@ mod tests {
         assert!(!details(&health).contains("expiry clock"));
         health.expiry_lag_ms = Some(86_400_000);
         assert!(details(&health).contains("cluster confirm-time"));
+    }
+
+    #[test]
+    fn a_delayed_backup_is_shown_in_the_words_of_the_node() {
+        let mut health = Health::default();
+        health.restorable.get_or_insert_default().delayed_until_ms = Some(1);
+        assert!(details(&health).contains("[backup-delayed]"));
+        let findings = &mut health.assessment.get_or_insert_default().findings;
+        findings.resize_with(1, Default::default);
+        findings[0].code = "backup-delayed".to_owned();
+        findings[0].what = "backend b2".to_owned();
+        assert!(details(&health).contains("backend b2 [backup-delayed]"));
     }
 
     #[test]

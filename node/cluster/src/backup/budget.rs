@@ -62,14 +62,17 @@ impl Shipper {
 
     /// The names of the backends that get only the spaced log.
     pub(super) fn delayed_backends(&self) -> Result<Vec<String>, Fault> {
-        let of_log = self.spacing()?;
-        let mut delayed = self.spacings()?;
-        delayed.retain(|(_, own)| *own > 0 && interim_spacing(*own, of_log).is_none());
-        Ok(delayed
-            .iter()
-            .map(|(target, _)| target.backend.name().to_string())
-            .collect())
+        Ok(without_interim_files(&self.spacings()?))
     }
+}
+
+fn without_interim_files(spacings: &[(Arc<AttachedBackend>, u64)]) -> Vec<String> {
+    let of_log = spacings.iter().map(|(_, own)| *own).max().unwrap_or(0);
+    spacings
+        .iter()
+        .filter(|(_, own)| *own > 0 && interim_spacing(*own, of_log).is_none())
+        .map(|(target, _)| target.backend.name().to_string())
+        .collect()
 }
 
 /// The spacing of the interim files that a backend can afford in addition to the log. `None` unless its `own` spacing
@@ -122,6 +125,16 @@ fn spacing(limit: u64, used: u64, share: f64, month: &Range<u64>, now: u64) -> u
 }
 
 impl Position {
+    /// The names of the holders whose request budgets make them wait for the next log file.
+    pub fn delayed_holders(&self, backends: &Backends, now: u64) -> Result<Vec<String>, Fault> {
+        let mut spacings = Vec::new();
+        for holder in self.holders.iter().filter_map(|id| backends.get(BackendId(*id))) {
+            let spacing = spacing_on(backends, &holder, now)?;
+            spacings.push((holder, spacing));
+        }
+        Ok(without_interim_files(&spacings))
+    }
+
     pub(super) fn charge(&mut self, spacing: u64, now: u64) {
         self.affordable_ms = after_file(self.affordable_ms, spacing, now);
     }

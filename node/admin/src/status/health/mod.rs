@@ -389,12 +389,18 @@ impl<'a> Findings<'a> {
     fn class_space(&mut self, below_quota: &[BackendName]) {
         let classes = self.service.backends.policy().class_placements(None);
         for class in classes {
-            let backends = class.backends.iter();
-            let usable = backends.filter(|name| below_quota.contains(name)).count();
+            let mut closed = class.backends.clone();
+            closed.retain(|name| !below_quota.contains(name));
+            let usable = class.backends.len() - closed.len();
             if usable < class.factor as usize {
+                let unlike = if closed.is_empty() {
+                    String::new()
+                } else {
+                    format!(", unlike {}", listed(closed.iter().map(BackendName::as_str)))
+                };
                 let what = format!(
                     "storage class {} has replication factor {}, but only {usable} of its backends are active and \
-                     below 95 % of quota_bytes; raise a quota with `holdfast admin backends set NAME --quota SIZE`, or \
+                     below 95 % of quota_bytes{unlike}; raise a quota with `holdfast admin backends set NAME --quota SIZE`, or \
                      add a backend to the class",
                     class.class, class.factor
                 );

@@ -167,12 +167,11 @@ fn of_figures(health: &Health) -> Vec<Finding> {
     if health.shortened_histories > 0 {
         notes.push(sentences::history_shortened(health.shortened_histories));
     }
-    if let Some(span) = &health.restorable {
-        if let Some(reason) = &span.shortened_because {
-            let what = format!("the restorable span is less than backup.restore_window, because {reason}");
-            notes.push(Finding::new(Code::RestoreWindowShortened, what));
-        }
-        notes.extend(span.delayed_until_ms.map(sentences::backup_delayed));
+    if let Some(span) = &health.restorable
+        && let Some(reason) = &span.shortened_because
+    {
+        let what = format!("the restorable span is less than backup.restore_window, because {reason}");
+        notes.push(Finding::new(Code::RestoreWindowShortened, what));
     }
     notes
 }
@@ -218,9 +217,6 @@ mod tests {
             (Code::HistoryShortened, |health| health.shortened_histories = 1),
             (Code::RestoreWindowShortened, |health| {
                 health.restorable.get_or_insert_default().shortened_because = Some("a".into());
-            }),
-            (Code::BackupDelayed, |health| {
-                health.restorable.get_or_insert_default().delayed_until_ms = Some(1);
             }),
         ];
         for (code, cause) in table {

@@ -2,7 +2,7 @@
 
 use api_admin::proto::RestorableSpan;
 use node_cluster::backup::position::Position;
-use node_common::findings::Code;
+use node_common::findings::{Code, sentences};
 use node_storage::jobs::{BackupOutage, RestoreFloor};
 use raft_machine::{Fault, queries};
 
@@ -52,6 +52,19 @@ impl Findings<'_> {
             span.shortened_because = Some("older backups were deleted to make room".to_owned());
         }
         span.delayed_until_ms = Some(position.affordable_ms).filter(|time| *time > now);
+        if let Some(until) = span.delayed_until_ms {
+            let delayed = position.delayed_holders(&self.service.backends, now)?;
+            if delayed.is_empty() {
+                self.list.push(sentences::backup_delayed(until));
+            }
+            for name in delayed {
+                let what = format!(
+                    "the request budget of backend {name} delays its next backup until {}",
+                    sentences::restore_time(until)
+                );
+                self.add_about(Code::BackupDelayed, &name, what);
+            }
+        }
         self.health.restorable = Some(span);
         Ok(())
     }
