@@ -145,13 +145,24 @@ impl Backends {
         };
         let succeeded_at = provider.circuit.succeeded_at();
         let latest = provider.idle_check.lock().clone();
-        match latest.and_then(|check| check.fault(succeeded_at)) {
+        let fault = latest.and_then(|check| check.fault(succeeded_at));
+        match fault.or_else(|| self.fault_behind_budget(&provider)) {
             Some(fault) => Liveness::Failed(fault),
             None if self.is_usable(id) && succeeded_at.elapsed() >= idle_after => {
                 Liveness::Unchecked(succeeded_at.elapsed())
             }
             None => Liveness::Known,
         }
+    }
+
+    /// A probe that a budget refuses closes the circuit, although the provider may still be down.
+    fn fault_behind_budget(&self, provider: &AttachedBackend) -> Option<String> {
+        let failed_at = provider.provider.lock().check_failed_at?;
+        let account = self.usage().account(provider.backend.name());
+        let is_hidden = failed_at > provider.circuit.succeeded_at()
+            && self.is_usable(provider.id)
+            && account.is_spent_for(check_cost());
+        is_hidden.then(|| "the last one before its budget was spent".to_owned())
     }
 }
 
@@ -226,6 +237,31 @@ mod tests {
         world.attached.check_if_idle(id, HOUR, 1).await;
         assert!(!world.attached.is_usable(id));
         world.shutdown().await;
+    }
+
+    #[tokio::test]
+    async fn a_spent_budget_does_not_hide_a_failed_check() {
+        for is_dead in [false, true] {
+            let world = World::new().await;
+            let id = world.backends[0].id;
+            let provider = world.attached.get(id).unwrap();
+            let script = &world.backends[0].script;
+            let down = Fault::FailBefore(|| ErrorKind::Unavailable);
+            let rule = script.on(Operation::Get, When::Always, down);
+            provider.check_identity().await.unwrap_err();
+            if !is_dead {
+                script.end(rule);
+                provider.check_identity().await.unwrap();
+            }
+            world.change_policy(|policy| {
+                let name = policy.backends[0].name.clone();
+                policy.budgets.entry(name).or_default().budgets = vec![budget(&[Resource::Get], 0)];
+            });
+            assert!(provider.check_identity().await.unwrap_err().is_over_budget());
+            let liveness = world.attached.liveness(id, HOUR);
+            assert_eq!(matches!(liveness, Liveness::Failed(_)), is_dead, "{liveness:?}");
+            world.shutdown().await;
+        }
     }
 
     #[tokio::test]

@@ -36,6 +36,8 @@ pub(crate) struct ProviderHealth {
     write_error: Option<ProviderResponse>,
     /// The error response to the last identity check.
     pub(super) read_error: Option<ProviderResponse>,
+    /// When an identity check last failed at the provider, or on the way there.
+    pub(super) check_failed_at: Option<Instant>,
     is_key_suspected: bool,
     key_checked: Option<Instant>,
 }
@@ -102,6 +104,9 @@ impl ProviderHealth {
         // An unsent request, as during a pause that the provider has asked for, tells nothing new.
         if error.is_some_and(|error| error.is_unsent() && !matches!(error.kind(), ErrorKind::Unavailable)) {
             return;
+        }
+        if error.is_some_and(|error| error.budget_refusal().is_none() && !error.is_from_local_queue()) {
+            self.check_failed_at = Some(Instant::now());
         }
         self.read_error = error.and_then(ProviderResponse::of);
         if error.is_some() {
