@@ -214,9 +214,7 @@ async fn parallel_put(s3: &Client, bill: &mut Bill<'_>) {
     bill.check("PUT of 24 MiB").await;
     for (index, half) in body.chunks(HALF).enumerate() {
         let range = format!("bytes={}-{}", index * HALF, (index + 1) * HALF - 1);
-        let response = reader
-            .send(Method::GET, path, &[], &[("range", &*range)], "")
-            .await;
+        let response = s3.send(Method::GET, path, &[], &[("range", &*range)], "").await;
         assert!(response.expect(206).body == half, "{range}");
         bill.check("GET of one half of a PUT of 24 MiB").await;
     }
