@@ -25,7 +25,7 @@ use super::{PlannedBlock, block_length, overlap};
 use crate::keys::BucketKeys;
 use crate::metadata::ReadGuard;
 use crate::objects::reads::body::{ContentSource, MOST_CHUNK_LOG2};
-use crate::replicas::{BlobReader, PieceRead};
+use crate::replicas::{BlobReader, ClaimSignal, PieceRead};
 
 /// A fetched block is dropped after this long without a read in or shortly before it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -41,6 +41,8 @@ pub(super) struct Block {
     pub(super) span: Range<u64>,
     received: watch::Receiver<ReceivedChunks>,
     used_at: Arc<Mutex<Instant>>,
+    /// Dropped when a request first waits for the block. Until then, a hedge would be billed and gain nothing.
+    unclaimed: Option<watch::Sender<()>>,
 }
 
 /// The verified start of a block.
@@ -60,6 +62,7 @@ struct BlockFetch {
     reader: Arc<BlobReader>,
     keys: Arc<BucketKeys>,
     piece: PieceRead,
+    claim: ClaimSignal,
     /// Without it, the blob could be collected during the fetch, and its replica reported as missing.
     _guard: Arc<ReadGuard>,
     _buffers: Taken,
@@ -87,16 +90,19 @@ pub(super) fn reserve(source: &ContentSource, piece: &PieceRead) -> Option<Block
 impl Block {
     pub(super) fn start(source: &ContentSource, planned: PlannedBlock, memory: BlockMemory) -> Self {
         let (sender, received) = watch::channel(ReceivedChunks::default());
+        let (unclaimed, claim) = ClaimSignal::new();
         let block = Self {
             blob: planned.piece.blob,
             span: planned.span,
             received,
             used_at: Arc::new(Mutex::new(Instant::now())),
+            unclaimed: Some(unclaimed),
         };
         let fetch = BlockFetch {
             reader: Arc::clone(&source.reader),
             keys: Arc::clone(&source.keys),
             piece: planned.piece,
+            claim,
             _guard: Arc::clone(&source.guard),
             _buffers: memory.get_buffers,
         };
@@ -108,6 +114,12 @@ impl Block {
         };
         tokio::spawn(charged_as_caller(Box::pin(task.run(fetch)).in_current_span()));
         block
+    }
+
+    /// A handle for a request that will wait for this block.
+    pub(super) fn claim(&mut self) -> Self {
+        self.unclaimed = None;
+        self.clone()
     }
 
     pub(super) fn is_held(&self) -> bool {
@@ -155,7 +167,7 @@ impl BlockFetch {
         } else {
             self.reader.open(self.piece.clone(), opener)
         };
-        let mut stream = opened.ok()?;
+        let mut stream = opened.ok()?.hedging_after(self.claim.clone());
         while let Some(chunk) = stream.next().await.ok()? {
             received.send_modify(|received| {
                 received.length += chunk.len() as u64;

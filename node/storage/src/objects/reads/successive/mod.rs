@@ -24,7 +24,6 @@ use bytes::Bytes;
 use node_backend::Operation;
 use node_backend::meter::cost;
 use parking_lot::Mutex;
-use raft_types::BackendId;
 use raft_types::records::Content;
 use tokio::time::Instant;
 
@@ -82,7 +81,9 @@ pub(super) fn applies(source: &ContentSource, pieces: &VecDeque<PieceRead>, rang
         && length < source.size
         && length <= block_length(reader)
         && !bypasses_cache()
-        && pieces.iter().all(|piece| provider_of(reader, piece).is_some())
+        && pieces
+            .iter()
+            .all(|piece| reader.provider_for_ranges(piece).is_some())
 }
 
 /// Records a read of `range` and reads ahead of it. Returns its bytes if blocks have all of them.
@@ -129,19 +130,6 @@ pub(super) async fn read(
 
 fn block_length(reader: &BlobReader) -> u64 {
     reader.backends.extra_requests().sizes().read_ahead_block
-}
-
-/// The backend that would serve `piece`, if it may be read ahead. Compressed blobs and shards are not.
-fn provider_of(reader: &BlobReader, piece: &PieceRead) -> Option<BackendId> {
-    let has_shards = piece.replicas.iter().any(|replica| replica.shard.is_some());
-    if has_shards || piece.content.frame.compression.is_some() {
-        return None;
-    }
-    let backends = &reader.backends;
-    let mut replicas = piece.replicas.clone();
-    backends.read_order(&mut replicas, piece.range.end - piece.range.start);
-    let best = replicas.first()?;
-    (backends.allows_extra(best.backend) && reader.is_healthy(best)).then_some(best.backend)
 }
 
 /// Cuts consecutive `pieces`, which start at `offset` of their object, at multiples of `length` in each blob.
@@ -248,7 +236,7 @@ impl ObjectReadAhead {
         window: u64,
     ) -> Option<()> {
         let backends = &source.reader.backends;
-        let provider = provider_of(&source.reader, &block.piece)?;
+        let provider = source.reader.provider_for_ranges(&block.piece)?;
         let extra_bytes = self.history.extra_bytes(unrequested, window)?;
         let memory = block::reserve(source, &block.piece)?;
         if extra_bytes > 0 && !backends.admit_extra(provider, cost(Operation::Get, extra_bytes)) {
@@ -265,7 +253,8 @@ impl ObjectReadAhead {
     /// The blocks of `range` in order, if they cover it. Removes those whose end it reaches.
     fn claim(&mut self, range: &Range<u64>) -> Option<Vec<Block>> {
         let is_used = |block: &Block| overlap(&block.span, range) > 0;
-        let mut used = Vec::from_iter(self.blocks.iter().filter(|block| is_used(block)).cloned());
+        let used = self.blocks.iter_mut().filter(|block| is_used(block));
+        let mut used = Vec::from_iter(used.map(Block::claim));
         used.sort_by_key(|block| block.span.start);
         self.blocks
             .retain(|block| !is_used(block) || block.span.end > range.end);

@@ -295,6 +295,29 @@ async fn range_does_not_wait_for_later_blocks() {
 }
 
 #[tokio::test]
+async fn late_block_is_hedged_only_once_a_range_waits_for_it() {
+    let options = Options {
+        hedged: true,
+        ..Options::two_copies()
+    };
+    let fixture = Fixture::with(options, 2).await;
+    // Earns hedges.
+    fixture.read(std::iter::repeat_n(BLOCK..BLOCK + 1, 40)).await;
+    fixture.read(scan(0, 2)).await;
+    on_reads(&fixture.world, 0, When::Nth(2), Fault::Stall);
+    let before = fixture.traffic().await;
+    fixture.read(scan(2 * STEP, 6)).await;
+    tokio::time::pause();
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    tokio::time::resume();
+    assert_eq!((fixture.traffic().await - before).get, 2);
+
+    assert_eq!(fixture.read(scan(BLOCK, 8)).await.get, 1);
+    fixture.world.backends[0].script.release().await;
+    fixture.world.shutdown().await;
+}
+
+#[tokio::test]
 async fn overwrite_and_delete_take_effect_in_mid_scan() {
     let mut fixture = Fixture::new(4).await;
     fixture.read(scan(0, 4)).await;
