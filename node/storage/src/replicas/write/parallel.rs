@@ -210,7 +210,6 @@ impl<'a> ParallelWrite<'a> {
                 Some(sent) = in_flight.next() => {
                     let (index, blob) = sent?;
                     stored.insert(index, blob);
-                    self.progress.note_stored();
                 }
                 else => return Ok(stored.into_values().collect()),
             }
@@ -226,15 +225,15 @@ impl<'a> ParallelWrite<'a> {
         fanout.start(ReplaySource::of_stream(queued.stored));
         let _ = queued.begun.send(());
 
-        let mut offset = 0;
+        let mut progress = self.progress.of_blob();
         let new = loop {
             let SealedPiece { bytes, ends } = queued.pieces.recv().await.ok_or(BodyError::Incomplete)?;
+            let offered = Instant::now();
             match &ends {
                 Some(new) => fanout.write_last(&bytes, new.crc).await?,
                 None => fanout.write(&bytes).await?,
             }
-            self.progress.note_accepted(offset, bytes.len() as u64);
-            offset += bytes.len() as u64;
+            progress.note_accepted(bytes.len() as u64, offered.elapsed());
             if let Some(new) = ends {
                 break new;
             }
@@ -242,6 +241,7 @@ impl<'a> ParallelWrite<'a> {
 
         let finished = fanout.finish().await?;
         self.route.lock().adopt_exclusions(&route);
+        progress.note_stored();
         Ok((queued.index, (new, finished)))
     }
 }

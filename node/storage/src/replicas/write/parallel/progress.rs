@@ -3,6 +3,9 @@
 //! After its last byte, a client hears nothing until the backlog is sent. On a slow uplink four full buffers would take
 //! minutes, and the client would time out on every try. So the backlog is limited to what the providers take in
 //! [`LONGEST_DRAIN`], at their average rate so far.
+//!
+//! Socket buffers and proxies accept megabytes at once, however slow the link is. So a blob's bytes count towards the
+//! rate only once its puts have pushed back, or when it is stored.
 
 use std::time::Duration;
 
@@ -15,8 +18,11 @@ const LONGEST_DRAIN: Duration = Duration::from_secs(10);
 /// The rate is averaged over at least this time, so that a first burst cannot inflate it.
 const SHORTEST_SAMPLE: Duration = Duration::from_secs(1);
 
-/// The queues and the socket of a put take about this much at once, however slow the link is.
-const ABSORBED: u64 = 1 << 20;
+/// A wait within this many bytes of a blob's start may be for the connection, and does not show that buffers are full.
+const STARTUP_BYTES: u64 = 1 << 20;
+
+/// Buffers count as full once a blob has waited this long for its puts in total.
+const PUSHBACK: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(super) struct SendProgress {
@@ -28,10 +34,20 @@ pub(super) struct SendProgress {
 struct Totals {
     /// Bytes that are sealed, and that the puts have not accepted yet.
     backlog: u64,
-    /// Bytes that the puts have accepted beyond the first [`ABSORBED`] of each blob.
+    /// Bytes that are known to have left the buffers.
     delivered: u64,
     /// The number of blobs that have reached their quorum.
     stored_blobs: u64,
+}
+
+/// Reports one blob's share of a [`SendProgress`].
+#[derive(Debug)]
+pub(super) struct BlobProgress<'a> {
+    body: &'a SendProgress,
+    accepted: u64,
+    delivered: u64,
+    /// The total wait for the puts beyond [`STARTUP_BYTES`].
+    waited: Duration,
 }
 
 impl SendProgress {
@@ -53,16 +69,13 @@ impl SendProgress {
         self.totals.send_modify(|totals| totals.backlog += bytes);
     }
 
-    /// Notes that the puts of a blob have accepted the `bytes` at `offset`.
-    pub(super) fn note_accepted(&self, offset: u64, bytes: u64) {
-        self.totals.send_modify(|totals| {
-            totals.backlog -= bytes;
-            totals.delivered += (offset + bytes).saturating_sub(ABSORBED).min(bytes);
-        });
-    }
-
-    pub(super) fn note_stored(&self) {
-        self.totals.send_modify(|totals| totals.stored_blobs += 1);
+    pub(super) fn of_blob(&self) -> BlobProgress<'_> {
+        BlobProgress {
+            body: self,
+            accepted: 0,
+            delivered: 0,
+            waited: Duration::ZERO,
+        }
     }
 
     /// Waits until `count` blobs have reached their quorum.
@@ -77,6 +90,30 @@ impl SendProgress {
     }
 }
 
+impl BlobProgress<'_> {
+    /// Notes that the puts have accepted the next `bytes`, after a wait of `waited`.
+    pub(super) fn note_accepted(&mut self, bytes: u64, waited: Duration) {
+        if self.accepted >= STARTUP_BYTES {
+            self.waited += waited;
+        }
+        let delivered = if self.waited >= PUSHBACK { bytes } else { 0 };
+        self.accepted += bytes;
+        self.delivered += delivered;
+        self.body.totals.send_modify(|totals| {
+            totals.backlog -= bytes;
+            totals.delivered += delivered;
+        });
+    }
+
+    /// Notes that the blob has reached its quorum.
+    pub(super) fn note_stored(self) {
+        self.body.totals.send_modify(|totals| {
+            totals.delivered += self.accepted - self.delivered;
+            totals.stored_blobs += 1;
+        });
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
@@ -86,21 +123,34 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// How many MiB can be queued after the puts have accepted `accepted` MiB of a blob in `seconds`.
-    async fn backlog_after(accepted: u64, seconds: u64) -> usize {
+    /// How many MiB can be queued after the puts have accepted one MiB after each of the waits, given in milliseconds.
+    async fn backlog_after(waits: &[u64], is_stored: bool) -> usize {
         let progress = SendProgress::new();
-        progress.queue(accepted * MIB).await;
-        advance(Duration::from_secs(seconds)).await;
-        progress.note_accepted(0, accepted * MIB);
-        std::iter::from_fn(|| progress.queue(MIB).now_or_never()).count()
+        let mut blob = progress.of_blob();
+        for wait in waits.iter().copied().map(Duration::from_millis) {
+            progress.queue(MIB).await;
+            advance(wait).await;
+            blob.note_accepted(MIB, wait);
+        }
+        if is_stored {
+            blob.note_stored();
+        }
+        // One piece may always wait, beyond the limit.
+        std::iter::from_fn(|| progress.queue(MIB).now_or_never()).count() - 1
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_backlog_follows_the_rate_of_the_providers() {
-        // One piece may always wait.
-        assert_eq!(backlog_after(1, 0).await, 1);
-        assert_eq!(backlog_after(4, 0).await, 31);
-        assert_eq!(backlog_after(4, 10).await, 4);
-        assert_eq!(backlog_after(4, 60).await, 1);
+        assert_eq!(backlog_after(&[0, 100, 100, 100], false).await, 30);
+        assert_eq!(backlog_after(&[0, 2_000, 2_000, 2_000], false).await, 5);
+        assert_eq!(backlog_after(&[0, 20_000], false).await, 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn bytes_that_buffers_absorb_allow_no_backlog() {
+        // A slow handshake, and then a burst.
+        let waits = [500, 0, 0, 0, 0];
+        assert_eq!(backlog_after(&waits, false).await, 0);
+        assert_eq!(backlog_after(&waits, true).await, 50);
     }
 }
