@@ -3,6 +3,9 @@
 //! Such a request goes only to a provider, only while none of its budgets is tight, and only within a small share of
 //! each budget. Its memory is spare body memory, which the caller takes without waiting. A refusal is never an error:
 //! the caller continues with one request at a time.
+//!
+//! Bytes that are read ahead are debited when their get starts, and refunded as the client takes them. So the share
+//! pays only for bytes that were fetched in vain, and covers those in flight even if every client disconnects.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -61,6 +64,31 @@ impl ExtraRequests {
     }
 }
 
+/// A debit from the share for extra requests. Whatever has not been refunded when it is dropped stays spent.
+pub(crate) struct ExtraDebit {
+    account: Arc<Account>,
+    debited_at: u64,
+    unrefunded: Mutex<Counts>,
+}
+
+impl ExtraDebit {
+    /// Refunds what a client's own request would have cost, up to the amount of the debit.
+    pub(crate) fn refund(&self, cost: Counts) {
+        let mut unrefunded = self.unrefunded.lock();
+        let refund = Counts::from_fn(|resource| cost[resource].min(unrefunded[resource]));
+        *unrefunded = *unrefunded - refund;
+        self.account.refund_extra(refund, self.debited_at);
+    }
+
+    /// Refunds `bytes` of egress, but no request.
+    pub(crate) fn refund_bytes(&self, bytes: u64) {
+        self.refund(Counts {
+            egress: bytes,
+            ..Counts::default()
+        });
+    }
+}
+
 impl Backends {
     pub(crate) fn extra_requests(&self) -> &ExtraRequests {
         &self.extra_requests
@@ -94,8 +122,18 @@ impl Backends {
 
     /// Whether one extra request may be sent now. If so, `cost` is debited from the share of each budget.
     pub(crate) fn admit_extra(&self, id: BackendId, cost: Counts) -> bool {
-        self.account_for_extra(id, cost)
-            .is_some_and(|account| account.try_spend_extra(cost))
+        self.debit_extra(id, cost).is_some()
+    }
+
+    /// Like [`admit_extra`](Self::admit_extra), for a get whose bytes a client may still take.
+    pub(crate) fn debit_extra(&self, id: BackendId, cost: Counts) -> Option<ExtraDebit> {
+        let account = self.account_for_extra(id, cost)?;
+        let debited_at = account.now_ms();
+        account.try_spend_extra(cost).then(|| ExtraDebit {
+            account,
+            debited_at,
+            unrefunded: Mutex::new(cost),
+        })
     }
 
     /// Whether a body may be cut into several blobs. That multiplies the requests for the whole life of the object,

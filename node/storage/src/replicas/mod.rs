@@ -25,6 +25,7 @@ mod write;
 
 pub use attach::{AttachError, Attachment, enter, was_removed};
 pub use attached::{AttachedBackend, Backends};
+pub(crate) use extra_requests::ExtraDebit;
 pub use health::condition::Condition;
 pub use health::idle_check::Liveness;
 pub(crate) use health::slowness::{DiskFault, StallTimer};

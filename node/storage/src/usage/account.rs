@@ -317,6 +317,13 @@ impl Account {
         share.try_spend(limits, nodes.len(), cost, now)
     }
 
+    /// Returns a part of what [`try_spend_extra`](Self::try_spend_extra) took at the time `debited_at`.
+    pub(crate) fn refund_extra(&self, cost: Counts, debited_at: u64) {
+        if let Some(share) = &mut self.state.lock().extra {
+            share.refund(cost, debited_at);
+        }
+    }
+
     fn left_of(&self, applies: impl Fn(&Limit) -> bool, cost: Counts) -> BudgetLeft {
         let settings = self.settings();
         if settings.budgets.is_empty() {

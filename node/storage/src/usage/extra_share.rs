@@ -59,6 +59,13 @@ impl ExtraShare {
         is_covered
     }
 
+    /// Returns `cost` to the share, unless it was debited in another month.
+    pub(super) fn refund(&mut self, cost: Counts, debited_at: u64) {
+        if self.month.contains(&debited_at) {
+            self.spent = self.spent - cost;
+        }
+    }
+
     /// What one of `nodes` may have spent by the time `at`.
     fn allowance(&self, limit: Limit, nodes: usize, at: u64) -> u64 {
         let elapsed = at.saturating_sub(self.month.start) + LEAD_MS;
@@ -101,6 +108,16 @@ mod tests {
             used.get += drain(&mut ExtraShare::new(MONTH, day * DAY, used), day);
         }
         assert_eq!(used.get, 3200);
+    }
+
+    #[test]
+    fn refund_counts_only_in_the_month_of_its_debit() {
+        let mut share = ExtraShare::new(32 * DAY..64 * DAY, 32 * DAY, Counts::default());
+        drain(&mut share, 32);
+        for (debited_on, admitted) in [(31, 0), (32, 1)] {
+            share.refund(cost(Operation::Get, 1), debited_on * DAY);
+            assert_eq!(drain(&mut share, 32), admitted);
+        }
     }
 
     #[test]

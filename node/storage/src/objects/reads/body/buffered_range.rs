@@ -4,6 +4,7 @@
 //! the download claims the range, the task stops after the next chunk, and hands over its chunks and its stream.
 //!
 //! The chunks are paid for. They are dropped only if they have waited for the client while the memory is exhausted.
+//! Bytes that never reach the client stay debited from the share for extra requests.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::Instrument;
 
-use crate::replicas::{ClaimSignal, PieceRead, PieceStream, ReadError};
+use crate::replicas::{ClaimSignal, ExtraDebit, PieceRead, PieceStream, ReadError};
 
 /// How often a complete range checks whether another request lacks memory. Such a request waits for 5 s.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -46,6 +47,7 @@ pub(super) struct BufferedRange {
     piece: PieceRead,
     task: JoinSet<Fetched>,
     unclaimed: watch::Sender<()>,
+    debit: ExtraDebit,
 }
 
 #[derive(Default)]
@@ -60,6 +62,8 @@ struct Fetched {
 pub(super) struct BufferedChunks {
     queue: VecDeque<Bytes>,
     memory: Option<Taken>,
+    /// Set once the range is claimed.
+    debit: Option<ExtraDebit>,
 }
 
 /// How a range continues after its buffered chunks.
@@ -74,6 +78,7 @@ impl BufferedRange {
         piece: PieceRead,
         opening: BoxFuture<'static, Result<PieceStream, ReadError>>,
         reservation: RangeReservation,
+        debit: ExtraDebit,
         recall: RecallPolicy,
     ) -> Self {
         let (unclaimed, claim) = ClaimSignal::new();
@@ -96,16 +101,22 @@ impl BufferedRange {
             piece,
             task,
             unclaimed,
+            debit,
         }
     }
 
     pub(super) async fn claim(mut self) -> Result<(BufferedChunks, Remainder), Error> {
         drop(self.unclaimed);
-        let Some(Ok(Fetched { chunks, stream })) = self.task.join_next().await else {
+        let Some(Ok(Fetched { mut chunks, stream })) = self.task.join_next().await else {
             return Err(Error::Internal);
         };
         let mut rest = self.piece;
         rest.range.start += chunks.queue.iter().map(|chunk| chunk.len() as u64).sum::<u64>();
+        if stream.is_some() {
+            // The client sets the pace for the rest, as it does without ranges.
+            self.debit.refund_bytes(rest.range.end - rest.range.start);
+        }
+        chunks.debit = Some(self.debit);
         let remainder = match stream {
             Some(stream) => Remainder::Open(Box::new(stream)),
             None if rest.range.is_empty() => Remainder::Nothing,
@@ -116,9 +127,16 @@ impl BufferedRange {
 }
 
 impl BufferedChunks {
-    /// Releases the memory with the last chunk.
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    /// Refunds the chunk, and releases the memory with the last one.
     pub(super) fn pop(&mut self) -> Option<Bytes> {
         let chunk = self.queue.pop_front();
+        if let (Some(chunk), Some(debit)) = (&chunk, &self.debit) {
+            debit.refund_bytes(chunk.len() as u64);
+        }
         if self.queue.is_empty() {
             self.memory = None;
         }
@@ -151,6 +169,7 @@ async fn fetch(
         chunks: BufferedChunks {
             queue,
             memory: Some(memory),
+            debit: None,
         },
         stream: (!has_failed).then_some(stream),
     }

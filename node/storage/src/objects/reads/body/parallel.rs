@@ -5,8 +5,8 @@
 //!   compares how long it waits for the provider and for the client.
 //! - Slow client: the probe is over, and the client has set the pace so far. The rest of each blob is one get.
 //! - Parallel: the client was faster. Each range that starts within four ranges of it is read into memory.
-//! - Off: the read is short, is not a client's, starts on a disk or uses the cache. Or a range was refused by a
-//!   budget, has failed, or has given up its memory.
+//! - Off: the read is short, is not a client's, starts on a disk or uses the cache. Or a budget has refused a
+//!   range while none was ahead, or a range has failed or has given up its memory.
 //!
 //! # Invariant
 //! The bytes that the client has not received are, in order: `buffered`, `Reading::current`, `ranges`,
@@ -26,13 +26,13 @@ use bytes::Bytes;
 use node_backend::meter::cost;
 use node_backend::{Operation, budget};
 use raft_types::BackendId;
-use raft_types::records::ReplicaState;
+use raft_types::records::{Counts, ReplicaState};
 use tokio::time::Instant;
 
 use super::buffered_range::{BufferedChunks, BufferedRange, RangeReservation, RecallPolicy, Remainder};
 use super::{READ_AHEAD, Reading};
 use crate::objects::errors::read_failed;
-use crate::replicas::PieceRead;
+use crate::replicas::{ExtraDebit, PieceRead};
 
 /// Ranges that the first get covers. By default that is 8 MiB, which most clients use as their part size.
 const FIRST_GET: u64 = 2;
@@ -180,9 +180,14 @@ impl Reading {
         let Some(end) = self.pieces.front().map(|piece| self.parallel.end_of_range(piece)) else {
             return false;
         };
-        if !self.cut_next_piece(end, provider) {
+        let Some(debit) = self.debit_range(end, provider) else {
+            // Ranges ahead are refunded as the client takes them, so a smaller window may still fit.
+            if self.parallel.ranges.is_empty() && self.parallel.buffered.is_empty() {
+                self.parallel.phase = Phase::Off;
+            }
             return false;
-        }
+        };
+        self.cut_next_piece(end);
         let Some(piece) = self.pieces.pop_front() else {
             return false;
         };
@@ -193,9 +198,20 @@ impl Reading {
             .parallel
             .recall
             .get_or_insert_with(|| RecallPolicy::new(share.clone(), length));
-        let range = BufferedRange::start(piece, opening, reservation, recall.clone());
+        let range = BufferedRange::start(piece, opening, reservation, debit, recall.clone());
         self.parallel.ranges.push_back(range);
         true
+    }
+
+    /// Debits the bytes of the next piece up to `end`, and a get if the piece must be cut there.
+    fn debit_range(&self, end: u64, provider: BackendId) -> Option<ExtraDebit> {
+        let range = &self.pieces.front()?.range;
+        let extra = Counts {
+            get: u64::from(end < range.end),
+            egress: end - range.start,
+            ..Counts::default()
+        };
+        self.source.reader.backends.debit_extra(provider, extra)
     }
 
     /// The provider of the next piece and the resources for its first range, if it may be read ahead now.
@@ -231,30 +247,30 @@ impl Reading {
         {
             // A piece that the budget cannot pay for must be refused before its first byte, not in the middle.
             let whole = cost(Operation::Get, piece.range.end - piece.range.start);
-            if self.source.reader.backends.affords(provider, whole) {
-                let bytes = FIRST_GET * self.parallel.range - self.parallel.delivered;
-                let end = self.parallel.end_of_get(piece, bytes);
-                self.cut_next_piece(end, provider);
+            let bytes = FIRST_GET * self.parallel.range - self.parallel.delivered;
+            let end = self.parallel.end_of_get(piece, bytes);
+            let backends = &self.source.reader.backends;
+            if end == piece.range.end || !backends.affords(provider, whole) {
+                return;
+            }
+            // The bytes are the same as without the cut.
+            if backends.admit_extra(provider, cost(Operation::Get, 0)) {
+                self.cut_next_piece(end);
+            } else {
+                self.parallel.phase = Phase::Off;
             }
         }
     }
 
-    /// Splits the next piece at `end`, if that is within it. Returns `false` if the extra request is refused.
-    fn cut_next_piece(&mut self, end: u64, provider: BackendId) -> bool {
+    /// Splits the next piece at `end`, if that is within it.
+    fn cut_next_piece(&mut self, end: u64) {
         let Some(rest) = self.pieces.front_mut().filter(|piece| end < piece.range.end) else {
-            return true;
+            return;
         };
-        // The bytes are the same as without the cut.
-        let extra = cost(Operation::Get, 0);
-        if !self.source.reader.backends.admit_extra(provider, extra) {
-            self.parallel.phase = Phase::Off;
-            return false;
-        }
         let mut first = rest.clone();
         first.range.end = end;
         rest.range.start = end;
         self.pieces.push_front(first);
-        true
     }
 
     /// Makes the next range the current piece, and returns whether there was one.

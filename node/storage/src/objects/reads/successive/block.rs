@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use node_backend::limit::preemptible;
-use node_backend::meter::charged_as_caller;
-use node_backend::{BodyMemory, Taken, budget};
+use node_backend::meter::{charged_as_caller, cost};
+use node_backend::{BodyMemory, Operation, Taken, budget};
 use parking_lot::Mutex;
 use raft_types::BlobId;
 use tokio::sync::watch;
@@ -25,7 +25,7 @@ use super::{PlannedBlock, block_length, overlap};
 use crate::keys::BucketKeys;
 use crate::metadata::ReadGuard;
 use crate::objects::reads::body::{ContentSource, MOST_CHUNK_LOG2};
-use crate::replicas::{BlobReader, ClaimSignal, PieceRead};
+use crate::replicas::{BlobReader, ClaimSignal, ExtraDebit, PieceRead};
 
 /// A fetched block is dropped after this long without a read in or shortly before it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -43,6 +43,7 @@ pub(super) struct Block {
     used_at: Arc<Mutex<Instant>>,
     /// Dropped when a request first waits for the block. Until then, a hedge would be billed and gain nothing.
     unclaimed: Option<watch::Sender<()>>,
+    debit: Arc<ExtraDebit>,
 }
 
 /// The verified start of a block.
@@ -88,7 +89,12 @@ pub(super) fn reserve(source: &ContentSource, piece: &PieceRead) -> Option<Block
 }
 
 impl Block {
-    pub(super) fn start(source: &ContentSource, planned: PlannedBlock, memory: BlockMemory) -> Self {
+    pub(super) fn start(
+        source: &ContentSource,
+        planned: PlannedBlock,
+        memory: BlockMemory,
+        debit: ExtraDebit,
+    ) -> Self {
         let (sender, received) = watch::channel(ReceivedChunks::default());
         let (unclaimed, claim) = ClaimSignal::new();
         let block = Self {
@@ -97,6 +103,7 @@ impl Block {
             received,
             used_at: Arc::new(Mutex::new(Instant::now())),
             unclaimed: Some(unclaimed),
+            debit: Arc::new(debit),
         };
         let fetch = BlockFetch {
             reader: Arc::clone(&source.reader),
@@ -131,12 +138,18 @@ impl Block {
     }
 
     /// Waits for the bytes of the object's `range` that are in this block. `None` if they will not arrive.
-    pub(super) async fn read(mut self, range: &Range<u64>) -> Option<Vec<Bytes>> {
+    pub(super) async fn read(&mut self, range: &Range<u64>) -> Option<Vec<Bytes>> {
         let start = range.start.saturating_sub(self.span.start);
         let wanted = start..start + overlap(&self.span, range);
         let is_settled = |received: &ReceivedChunks| received.has_ended || received.length >= wanted.end;
         let received = self.received.wait_for(is_settled).await.ok()?;
         (received.length >= wanted.end).then(|| received.slices(&wanted))
+    }
+
+    /// Refunds the get that this block has saved by serving its part of `range`.
+    pub(super) fn refund(&self, range: &Range<u64>) {
+        self.debit
+            .refund(cost(Operation::Get, overlap(&self.span, range)));
     }
 }
 

@@ -35,8 +35,6 @@ pub(super) struct ReadHistory {
     read: u64,
     /// Bytes that were fetched ahead and not requested since, including those of dropped blocks.
     unread: u64,
-    /// The highest value of `unread` so far.
-    peak_unread: u64,
 }
 
 impl ReadHistory {
@@ -65,16 +63,12 @@ impl ReadHistory {
         ranges >= needed
     }
 
-    /// How many of `bytes` more count as extra in a budget; `None` if too many would be unread. Bytes that the client
-    /// goes on to read would have been fetched anyway, so only a new peak of the unread bytes counts.
-    pub(super) fn extra_bytes(&self, bytes: u64, window: u64) -> Option<u64> {
-        let unread = self.unread + bytes;
-        let limit = window + self.read / READ_PER_UNREAD;
-        (unread <= limit).then(|| unread.saturating_sub(self.peak_unread))
+    /// Whether `bytes` more may be unread.
+    pub(super) fn allows_unread(&self, bytes: u64, window: u64) -> bool {
+        self.unread + bytes <= window + self.read / READ_PER_UNREAD
     }
 
     pub(super) fn add_unread(&mut self, bytes: u64) {
         self.unread += bytes;
-        self.peak_unread = self.peak_unread.max(self.unread);
     }
 }

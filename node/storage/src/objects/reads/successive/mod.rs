@@ -110,9 +110,9 @@ pub(super) async fn read(
     }
 
     // Wait for the bytes of the range.
-    let blocks = object.lock().claim(&range)?;
+    let mut blocks = object.lock().claim(&range)?;
     let mut chunks = Vec::new();
-    for block in blocks {
+    for block in &mut blocks {
         if !pieces.iter().any(|piece| piece.blob == block.blob) {
             return None;
         }
@@ -124,6 +124,10 @@ pub(super) async fn read(
         let keys = source.keys.set_for_reading(&piece.content);
         let opener = keys.of(piece.content.bucket).opener();
         source.reader.open(piece.clone(), opener).ok()?;
+    }
+
+    for block in &blocks {
+        block.refund(&range);
     }
     Some(chunks)
 }
@@ -237,16 +241,17 @@ impl ObjectReadAhead {
     ) -> Option<()> {
         let backends = &source.reader.backends;
         let provider = source.reader.provider_for_ranges(&block.piece)?;
-        let extra_bytes = self.history.extra_bytes(unrequested, window)?;
-        let memory = block::reserve(source, &block.piece)?;
-        if extra_bytes > 0 && !backends.admit_extra(provider, cost(Operation::Get, extra_bytes)) {
+        if !self.history.allows_unread(unrequested, window) {
             return None;
         }
+        let memory = block::reserve(source, &block.piece)?;
+        let debit =
+            backends.debit_extra(provider, cost(Operation::Get, block.span.end - block.span.start))?;
         // A failover must not spend a tight budget either.
         let replicas = &mut block.piece.replicas;
         replicas.retain(|replica| replica.backend == provider || backends.allows_extra(replica.backend));
         self.history.add_unread(unrequested);
-        self.blocks.push(Block::start(source, block, memory));
+        self.blocks.push(Block::start(source, block, memory, debit));
         Some(())
     }
 

@@ -13,6 +13,7 @@ use api_s3::port::Error;
 use bytes::Bytes;
 use node_backend::fault::{Fault, KeyFilter, Rule, RuleId, When};
 use node_backend::identity::Identity;
+use node_backend::meter::cost;
 use node_backend::{BackendKey, ErrorKind, KeyPrefix, Operation};
 use raft_types::commands::RemoveReplica;
 use raft_types::current::{Command, Outcome};
@@ -43,4 +44,21 @@ async fn two_copies(body: &Bytes) -> World {
     let world = World::with(Options::two_copies()).await;
     world.put("k", body).await.unwrap();
     world
+}
+
+/// Gives the first backend an egress budget whose share for extra requests has `bytes` left, on any day of the month.
+fn leave_extra_share(world: &World, bytes: u64) {
+    world.limit_egress(0, 1 << 30);
+    let left = cost(Operation::Get, bytes);
+    let debit = world.attached.debit_extra(world.backends[0].id, left).unwrap();
+    drain_extra_share(world);
+    debit.refund(left);
+}
+
+/// Spends the first backend's share for extra requests, and returns its bytes in whole chunks.
+fn drain_extra_share(world: &World) -> u64 {
+    let id = world.backends[0].id;
+    let steps = (0..30).rev().map(|power| 1_u64 << power);
+    let spent = steps.filter(|bytes| world.attached.admit_extra(id, cost(Operation::Get, *bytes)));
+    spent.sum::<u64>() / CHUNK * CHUNK
 }

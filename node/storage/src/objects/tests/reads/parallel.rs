@@ -311,6 +311,7 @@ async fn paused_ranges_yield_memory_to_a_waiting_request() {
     let memory = BodyMemory::new(16 << 20);
     let rig = Rig::with_memory(&memory).await;
     let serial = rig.read_serially(0..LENGTH).await;
+    leave_extra_share(&rig.world, LENGTH);
     let client = rig.paused_client().await;
     let free = memory.size() - memory.in_use();
     let taken = timeout(Duration::from_secs(2), memory.take(free + (2 << 20))).await;
@@ -320,6 +321,8 @@ async fn paused_ranges_yield_memory_to_a_waiting_request() {
     let requested = rig.take_traffic(0).requested;
     assert!(requested > serial.requested);
     assert!(requested <= serial.requested + serial.requested / 4);
+    let fetched_twice = (requested - serial.requested) / UNIT * UNIT;
+    assert_eq!(drain_extra_share(&rig.world), LENGTH - fetched_twice);
     rig.world.shutdown().await;
 }
 
@@ -470,5 +473,33 @@ async fn late_range_is_hedged_only_once_the_client_waits_for_it() {
     rig.finish_read(client).await;
     assert_eq!(rig.take_traffic(1).gets, 1);
     rig.world.backends[0].script.release().await;
+    rig.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn whole_reads_get_their_bytes_refunded() {
+    // The share covers the whole window, or two ranges.
+    for (units, most_open) in [(21, 4), (9, 2)] {
+        let rig = Rig::new(Options::default()).await;
+        leave_extra_share(&rig.world, units * UNIT);
+        for _ in 0..2 {
+            let traffic = rig.read(0..LENGTH).await;
+            assert_eq!(traffic.gets, 11);
+            assert!(traffic.most_open >= most_open, "{traffic:?}");
+        }
+        assert_eq!(drain_extra_share(&rig.world), units * UNIT);
+        rig.world.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn abandoned_ranges_spend_the_share() {
+    let rig = Rig::new(Options::default()).await;
+    leave_extra_share(&rig.world, 21 * UNIT);
+    for ranges in [4, 1, 0] {
+        drop(rig.paused_client().await);
+        assert_eq!(rig.take_traffic(0).gets, 1 + ranges);
+    }
+    assert_eq!(rig.read(0..LENGTH).await.gets, 2);
     rig.world.shutdown().await;
 }

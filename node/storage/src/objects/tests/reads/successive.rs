@@ -201,6 +201,18 @@ async fn small_budget_prevents_read_ahead() {
     fixture.world.shutdown().await;
 }
 
+#[tokio::test]
+async fn share_pays_only_for_unread_bytes() {
+    let fixture = Fixture::new(8).await;
+    leave_extra_share(&fixture.world, 4 * BLOCK);
+    assert_eq!(fixture.read(scan(0, 64)).await.get, 2 + 8);
+    let abandoned = fixture.read(scan(0, 3)).await;
+    let unread = fetched(abandoned) - 3 * STEP;
+    assert!(unread > BLOCK);
+    assert_eq!(drain_extra_share(&fixture.world), 4 * BLOCK - unread);
+    fixture.world.shutdown().await;
+}
+
 fn with_memory(memory: &BodyMemory) -> Options {
     Options {
         budget: BodyBudget::new(memory.clone()),
