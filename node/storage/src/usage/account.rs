@@ -307,14 +307,29 @@ impl Account {
             return false;
         };
         let now = self.now_ms();
-        let usage = self.cached_usage(&settings, now);
-        let mut state = self.state.lock();
-        state.extra.take_if(|share| !share.is_for(&usage.period));
-        let share = state
-            .extra
-            .get_or_insert_with(|| ExtraShare::new(usage.period, now, usage.committed));
+        self.begin_extra_share(&settings, now);
         let limits = settings.budgets.iter().map(|budget| budget.limit);
-        share.try_spend(limits, nodes.len(), cost, now)
+        let mut state = self.state.lock();
+        let share = state.extra.as_mut();
+        share.is_some_and(|share| share.try_spend(limits, nodes.len(), cost, now))
+    }
+
+    /// Starts to count this month's extra requests. All earlier usage is assumed to be extra, so this must happen soon
+    /// after the start of the process or the month, and not only with the first extra request.
+    fn begin_extra_share(&self, settings: &BudgetSettings, now: u64) {
+        if settings.budgets.is_empty() {
+            return;
+        }
+        let period = settings.billing.period(settings.billing.month_at(now));
+        let has_begun = |state: &State| state.extra.as_ref().is_some_and(|share| share.is_for(&period));
+        if has_begun(&self.state.lock()) {
+            return;
+        }
+        let used = self.cached_usage(settings, now).committed;
+        let mut state = self.state.lock();
+        if !has_begun(&state) {
+            state.extra = Some(ExtraShare::new(period, now, used));
+        }
     }
 
     /// Returns a part of what [`try_spend_extra`](Self::try_spend_extra) took at the time `debited_at`.
@@ -436,6 +451,7 @@ impl Account {
     /// grant unless `interval` is zero.
     pub(crate) async fn flush(&self, metadata: &Metadata, interval: Duration) -> Result<(), ReportError> {
         let is_scarce = self.fullness()? >= SCARCE;
+        self.begin_extra_share(&self.settings(), self.now_ms());
         let (months, renews) = {
             let mut state = self.state.lock();
             let is_idle = state.spent_at.age() >= IDLE;

@@ -68,6 +68,18 @@ async fn a_budget_is_spent_in_few_commits_and_keeps_a_reserve_for_deletes() {
 }
 
 #[tokio::test]
+async fn ordinary_traffic_leaves_the_share_for_extra_requests() {
+    let world = World::new().await;
+    limit(&world, 0, &[Resource::Egress], 100 << 30);
+    world.attached.usage().flush().await.unwrap();
+    let account = world.attached.usage().account(&name(0));
+    let downloads = cost(Operation::Get, 6 << 30);
+    account.charge(downloads, Purpose::Client).await.unwrap();
+    assert!(account.try_spend_extra(cost(Operation::Get, 100 << 20)));
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_lowered_limit_voids_the_grant_in_hand() {
     let world = World::new().await;
     let account = world.attached.usage().account(&name(0));
