@@ -191,7 +191,10 @@ impl Reading {
         let Some(piece) = self.pieces.pop_front() else {
             return false;
         };
-        let opening = self.begin(piece.clone());
+        // In its turn, the range may use every replica: see `claim_range` and `find_again`.
+        let mut early = piece.clone();
+        self.source.reader.restrict_failover(&mut early, provider);
+        let opening = self.begin(early);
         let share = &self.source.budget.share.memory;
         let length = self.parallel.length;
         let recall = self

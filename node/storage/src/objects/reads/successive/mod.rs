@@ -247,9 +247,7 @@ impl ObjectReadAhead {
         let memory = block::reserve(source, &block.piece)?;
         let debit =
             backends.debit_extra(provider, cost(Operation::Get, block.span.end - block.span.start))?;
-        // A failover must not spend a tight budget either.
-        let replicas = &mut block.piece.replicas;
-        replicas.retain(|replica| replica.backend == provider || backends.allows_extra(replica.backend));
+        source.reader.restrict_failover(&mut block.piece, provider);
         self.history.add_unread(unrequested);
         self.blocks.push(Block::start(source, block, memory, debit));
         Some(())

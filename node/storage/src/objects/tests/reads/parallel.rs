@@ -503,3 +503,26 @@ async fn abandoned_ranges_spend_the_share() {
     assert_eq!(rig.read(0..LENGTH).await.gets, 2);
     rig.world.shutdown().await;
 }
+
+#[tokio::test]
+async fn range_fails_over_to_a_tight_budget_only_in_its_turn() {
+    // The third range fails before its turn, or the first one while the client reads it.
+    for nth in [4, 2] {
+        let rig = Rig::new(Options::two_copies()).await;
+        rig.world.limit_egress(1, 0);
+        let refused = Fault::Reset {
+            keep: 3 * UNIT as usize + 100,
+            error: || ErrorKind::Denied,
+        };
+        let rule = on_reads(&rig.world, 0, When::Nth(nth), refused);
+        let client = if nth == 4 {
+            rig.paused_client().await
+        } else {
+            rig.open(0..LENGTH).await
+        };
+        assert_eq!(rig.take_traffic(1).gets, 0);
+        rig.finish_read(client).await;
+        assert_eq!(rig.world.backends[0].script.fired(rule), 1);
+        rig.world.shutdown().await;
+    }
+}

@@ -41,6 +41,13 @@ impl BlobReader {
         let best = replicas.first()?.backend;
         self.backends.allows_extra(best).then_some(best)
     }
+
+    /// Removes the replicas to which a read ahead from `provider` must not fail over, such as those with a tight budget.
+    pub(crate) fn restrict_failover(&self, piece: &mut PieceRead, provider: BackendId) {
+        piece
+            .replicas
+            .retain(|replica| replica.backend == provider || self.backends.allows_extra(replica.backend));
+    }
 }
 
 impl PieceStream {
