@@ -181,7 +181,11 @@ impl BlockFetch {
             self.reader.open(self.piece.clone(), opener)
         };
         let mut stream = opened.ok()?.hedging_after(self.claim.clone());
-        while let Some(chunk) = stream.next().await.ok()? {
+        while let Some(mut chunk) = stream.next().await.ok()? {
+            if self.piece.content.frame.sealing.is_none() {
+                // An unencrypted chunk is a slice of a larger receive buffer, which the reservation does not cover.
+                chunk = Bytes::copy_from_slice(&chunk);
+            }
             received.send_modify(|received| {
                 received.length += chunk.len() as u64;
                 received.chunks.push(chunk);

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use futures_util::StreamExt;
 use node_backend::BodyMemory;
 use raft_types::records::Counts;
 
@@ -242,6 +243,26 @@ async fn blocks_in_use_give_way_to_a_waiting_request() {
     tokio::time::resume();
     drop(all.expect("the blocks kept their memory"));
     fixture.read(scan(3 * STEP, 8)).await;
+    fixture.world.finish().await;
+}
+
+#[tokio::test]
+async fn unencrypted_block_keeps_no_receive_buffer() {
+    let options = Options {
+        encrypted: false,
+        ..Options::default()
+    };
+    let fixture = Fixture::with(options, 4).await;
+    let world = &fixture.world;
+    let blob = world.blobs_of("k")[0];
+    let key = world.key_of_replica(blob, &world.blob(blob).replicas[0]);
+    let stored = world.backends[0].memory.bytes(&key).unwrap();
+    // This backend sends slices of the stored bytes, and the third range comes from a block.
+    for (range, is_slice) in scan(0, 3).zip([true, true, false]) {
+        let mut body = world.open("k", range).await.unwrap();
+        let chunk = body.next().await.unwrap().unwrap();
+        assert_eq!(stored.as_ptr_range().contains(&chunk.as_ptr()), is_slice);
+    }
     fixture.world.finish().await;
 }
 
