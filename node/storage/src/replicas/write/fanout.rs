@@ -64,7 +64,7 @@ use crate::telemetry::copies;
 /// latency spikes, because leaving a replica to repair costs egress.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Allowance restored per byte accepted: a backend that sustains 1 MB/s is never dropped.
+/// Allowance restored per byte accepted: a backend that sustains 1 MB/s over all blobs of a body is never dropped.
 const PATIENCE_PER_BYTE: Duration = Duration::from_micros(1);
 
 /// Slice size for a write that does not hold its loan. A put's channel queues 4 slices and a peer connection 16,
@@ -90,6 +90,8 @@ pub(super) struct FanOut<'a> {
     lanes: Vec<PutLane>,
     /// What is left of [`PATIENCE`]. Waiting for a put outside the quorum uses it up, and writing bytes restores it.
     patience: Duration,
+    /// The blobs of the body that share each backend's bandwidth now, including this one.
+    pub(super) blobs_in_flight: u32,
     finished: FanOutResult,
 }
 
@@ -154,6 +156,7 @@ impl<'a> FanOut<'a> {
             md5: None,
             lanes: Vec::new(),
             patience: PATIENCE,
+            blobs_in_flight: 1,
             finished: FanOutResult::default(),
         };
         fanout.begin_missing_attempts().await?;
@@ -204,7 +207,8 @@ impl<'a> FanOut<'a> {
         } else {
             piece.len()
         };
-        self.patience = PATIENCE.min(self.patience + PATIENCE_PER_BYTE * piece.len() as u32);
+        let earned = PATIENCE_PER_BYTE * piece.len() as u32 * self.blobs_in_flight;
+        self.patience = PATIENCE.min(self.patience + earned);
         for lane in &mut self.lanes {
             lane.intake = PieceIntake::Lagging;
             lane.stall.credit(piece.len());

@@ -25,6 +25,7 @@ mod progress;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use api_s3::port::{BodyError, Digests, VerifiedBody};
@@ -62,6 +63,7 @@ pub(super) struct ParallelWrite<'a> {
     memory: &'a Arc<WriteMemory>,
     buffers: &'a BlobBuffers,
     progress: SendProgress,
+    blobs_in_flight: AtomicU32,
 }
 
 /// A blob as the sending half sees it.
@@ -105,6 +107,7 @@ impl<'a> ParallelWrite<'a> {
             memory,
             buffers,
             progress: SendProgress::new(),
+            blobs_in_flight: AtomicU32::new(0),
         }
     }
 
@@ -203,6 +206,8 @@ impl<'a> ParallelWrite<'a> {
         let mut in_flight = FuturesUnordered::new();
         let mut stored = BTreeMap::new();
         loop {
+            self.blobs_in_flight
+                .store(in_flight.len() as u32, Ordering::Relaxed);
             let has_place = in_flight.len() < self.buffers.cut.window;
             tokio::select! {
                 biased;
@@ -228,6 +233,7 @@ impl<'a> ParallelWrite<'a> {
         let mut progress = self.progress.of_blob();
         let new = loop {
             let SealedPiece { bytes, ends } = queued.pieces.recv().await.ok_or(BodyError::Incomplete)?;
+            fanout.blobs_in_flight = self.blobs_in_flight.load(Ordering::Relaxed);
             let offered = Instant::now();
             match &ends {
                 Some(new) => fanout.write_last(&bytes, new.crc).await?,
