@@ -52,7 +52,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::destination::{BeginError, FailedReplica, UnsentAttempt, VerifiedReplica};
 use super::epoch::Epochs;
 use super::loan::WriteMemory;
-use super::put_task::{PutResult, PutTask};
+use super::put_task::{PutResult, PutTask, log_failure};
 use super::replay::ReplaySource;
 use super::writer::WriteError;
 use crate::replicas::attached::AttachedBackend;
@@ -442,6 +442,10 @@ impl<'a> FanOut<'a> {
                     || (is_idle_close && Box::pin(self.repeat_after_idle_close(backend)).await)
                 {
                     return Ok(());
+                }
+                // The task has not logged an idle close, in case it could be repeated.
+                if is_idle_close && let Some(failed) = self.finished.failed.last() {
+                    log_failure(failed);
                 }
                 if may_retry {
                     self.route.allow_retry(backend);

@@ -106,16 +106,20 @@ impl Future for PutTask {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<PutResult> {
         let ended = ready!(Pin::new(&mut self.task).poll(cx)).ok();
         // Log here instead of in the task, so that the line carries the request id.
-        if let Some(Err(FailedReplica { cause, .. })) = &ended
-            && !cause.is_over_budget()
-            && !cause.is_idle_close()
+        if let Some(Err(failed)) = &ended
+            && !failed.cause.is_over_budget()
+            && !failed.cause.is_idle_close()
         {
-            tracing::warn!(
-                backend = %cause.backend(),
-                error = cause as &dyn std::error::Error,
-                "failed to write a replica"
-            );
+            log_failure(failed);
         }
         Poll::Ready(ended)
     }
+}
+
+pub(super) fn log_failure(FailedReplica { cause, .. }: &FailedReplica) {
+    tracing::warn!(
+        backend = %cause.backend(),
+        error = cause as &dyn std::error::Error,
+        "failed to write a replica"
+    );
 }

@@ -113,6 +113,26 @@ async fn a_hedge_is_no_second_replica() {
 }
 
 #[tokio::test]
+async fn a_hedge_takes_no_spare_in_the_domain_of_the_late_provider() {
+    let world = providers(3).await;
+    share_a_domain(&world, [0, 2]);
+    on_put(&world, 0, When::First(1), Fault::Stall);
+    let stall = on_puts(&world, 1, Fault::Stall);
+    let [first, second] = [0, 1].map(|backend| &world.backends[backend].script);
+    // The late put and its hedge both succeed while the quorum waits for the other domain.
+    let release = async {
+        second.until_fired(stall, 1).await;
+        tokio::time::sleep(WHILE).await;
+        first.release().await;
+        tokio::time::sleep(WHILE).await;
+        second.release().await;
+    };
+    let (found, ()) = tokio::join!(store(&world, "k", SMALL), release);
+    assert_eq!(found, [0, 1]);
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn a_failed_hedge_leaves_the_late_put_running() {
     let world = providers(2).await;
     let script = &world.backends[0].script;
@@ -260,6 +280,24 @@ async fn an_idle_close_is_excused_once_per_blob() {
     let closes = on_puts(&world, 0, REFUSED);
     assert_eq!(store(&world, "k", SMALL).await, [1, 2]);
     assert_eq!(world.backends[0].script.fired(closes), 2);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn an_idle_close_that_costs_a_replica_is_logged() {
+    let world = world(2, 2, 2).await;
+    Connections::attach(&world).await;
+    let _log = log::keep();
+    // The replay buffer has overflowed by then.
+    let reset = Fault::Reset {
+        keep: LARGE - MEDIUM,
+        error: || ErrorKind::Unavailable,
+    };
+    on_put(&world, 0, When::First(1), reset);
+    assert_eq!(store(&world, "k", LARGE).await, [1]);
+    let lines = log::lines();
+    let names_cause = |line: &serde_json::Value| line.to_string().contains("failed to write a replica");
+    assert!(lines.iter().any(names_cause), "{lines:?}");
     world.finish().await;
 }
 

@@ -8,8 +8,10 @@ use super::{MACHINE, WriteRoute, ZONE};
 use crate::replicas::attached::AttachedBackend;
 
 impl WriteRoute {
-    /// A healthy backend that can take the place of `late` among `holders`, with the same spread. A write gets at most
-    /// one, and a part gets none, because it must stay with the other parts of its upload.
+    /// A healthy backend that can take the place of `late` among `holders`. A write gets at most one, and a part gets
+    /// none, because it must stay with the other parts of its upload.
+    ///
+    /// The spare must keep the spread in the place of any holder: while it runs, one that fails is not replaced.
     pub(crate) fn spare_for_late(
         &self,
         holders: &[BackendId],
@@ -21,11 +23,14 @@ impl WriteRoute {
         let spare = self.place(1, holders).pop().filter(|id| self.is_healthy(*id))?;
         let widened = [holders, &[spare]].concat();
         let before = |id: BackendId| holders.contains(&id);
-        let after = |id: BackendId| id != late && widened.contains(&id);
-        let keeps_spread = [ZONE, MACHINE]
-            .into_iter()
-            .all(|level| self.domains(level, after) == self.domains(level, before));
-        let is_equivalent = keeps_spread && self.is_quorum(&widened, after);
+        let keeps_spread = |replaced: &BackendId| {
+            let after = |id: BackendId| id != *replaced && widened.contains(&id);
+            [ZONE, MACHINE]
+                .into_iter()
+                .all(|level| self.domains(level, after) == self.domains(level, before))
+        };
+        let without_late = |id: BackendId| id != late && widened.contains(&id);
+        let is_equivalent = holders.iter().all(keeps_spread) && self.is_quorum(&widened, without_late);
         self.backends.get(spare).filter(|_| is_equivalent)
     }
 }
