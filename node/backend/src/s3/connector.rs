@@ -20,6 +20,7 @@ use hyper_util::client::legacy::connect::{HttpConnector as TcpConnector, capture
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use raft_time::Age as _;
+use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, OnceCell};
 use tower::util::MapResponse;
@@ -42,6 +43,9 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_IDLE: usize = 128;
 /// Buffer size per connection and direction: four chunks of the default size per system call.
 const MAX_BUFFER: usize = 256 << 10;
+/// Bytes that the kernel may queue without having sent them. It would otherwise take up to 4 MiB per connection, and
+/// puts that share a slow link would seem stalled while those drain.
+const MAX_UNSENT: u32 = 256 << 10;
 /// Maximum size of a response passed to the SDK, which buffers it whole. A page of maximum-length keys needs a third of
 /// this.
 pub(super) const MAX_DOCUMENT: usize = 16 << 20;
@@ -89,7 +93,7 @@ impl Connector {
         } else {
             schemes.https_or_http()
         };
-        let dialer = Dialer::new(schemes.enable_http1().wrap_connector(tcp), ReadAfterReset::new);
+        let dialer = Dialer::new(schemes.enable_http1().wrap_connector(tcp), prepare);
         let mut builder = Client::builder(TokioExecutor::new());
         builder
             .pool_timer(TokioTimer::new())
@@ -174,6 +178,18 @@ impl HttpConnector for Connector {
             HttpResponse::try_from(response).map_err(|cause| ConnectorError::io(cause.into()))
         })
     }
+}
+
+/// Prepares a new connection for the pool.
+fn prepare(stream: Stream) -> ReadAfterReset<Stream> {
+    let tcp: &TcpStream = match &stream {
+        MaybeHttpsStream::Http(tcp) => tcp.inner(),
+        MaybeHttpsStream::Https(tls) => tls.inner().get_ref().0.inner().inner(),
+    };
+    if let Err(error) = SockRef::from(tcp).set_tcp_notsent_lowat(MAX_UNSENT) {
+        tracing::debug!(%error, "failed to set TCP_NOTSENT_LOWAT");
+    }
+    ReadAfterReset::new(stream)
 }
 
 /// The system's trusted CA certificates, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. Loaded once.
