@@ -5,7 +5,7 @@
 //! [`LONGEST_DRAIN`], at their average rate so far.
 //!
 //! Socket buffers and proxies accept megabytes at once, however slow the link is. So a blob's bytes count towards the
-//! rate only once its puts have pushed back, or when it is stored.
+//! rate only once its puts have pushed back and taken one more burst, or when it is stored.
 
 use std::time::Duration;
 
@@ -23,6 +23,9 @@ const STARTUP_BYTES: u64 = 1 << 20;
 
 /// Buffers count as full once a blob has waited this long for its puts in total.
 const PUSHBACK: Duration = Duration::from_millis(100);
+
+/// Full buffers are refilled in bursts of up to this size, which may be ahead of the link.
+const BURST: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct SendProgress {
@@ -45,7 +48,8 @@ struct Totals {
 pub(super) struct BlobProgress<'a> {
     body: &'a SendProgress,
     accepted: u64,
-    delivered: u64,
+    /// The bytes accepted since the puts pushed back.
+    paced: u64,
     /// The total wait for the puts beyond [`STARTUP_BYTES`].
     waited: Duration,
 }
@@ -73,7 +77,7 @@ impl SendProgress {
         BlobProgress {
             body: self,
             accepted: 0,
-            delivered: 0,
+            paced: 0,
             waited: Duration::ZERO,
         }
     }
@@ -96,21 +100,27 @@ impl BlobProgress<'_> {
         if self.accepted >= STARTUP_BYTES {
             self.waited += waited;
         }
-        let delivered = if self.waited >= PUSHBACK { bytes } else { 0 };
+        let before = self.delivered();
         self.accepted += bytes;
-        self.delivered += delivered;
+        if self.waited >= PUSHBACK {
+            self.paced += bytes;
+        }
         self.body.totals.send_modify(|totals| {
             totals.backlog -= bytes;
-            totals.delivered += delivered;
+            totals.delivered += self.delivered() - before;
         });
     }
 
     /// Notes that the blob has reached its quorum.
     pub(super) fn note_stored(self) {
         self.body.totals.send_modify(|totals| {
-            totals.delivered += self.accepted - self.delivered;
+            totals.delivered += self.accepted - self.delivered();
             totals.stored_blobs += 1;
         });
+    }
+
+    fn delivered(&self) -> u64 {
+        self.paced.saturating_sub(BURST)
     }
 }
 
@@ -141,15 +151,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_backlog_follows_the_rate_of_the_providers() {
-        assert_eq!(backlog_after(&[0, 100, 100, 100], false).await, 30);
-        assert_eq!(backlog_after(&[0, 2_000, 2_000, 2_000], false).await, 5);
-        assert_eq!(backlog_after(&[0, 20_000], false).await, 0);
+        assert_eq!(backlog_after(&[0, 100, 100, 100], false).await, 20);
+        assert_eq!(backlog_after(&[0, 2_000, 2_000, 2_000], false).await, 3);
+        assert_eq!(backlog_after(&[0, 20_000, 20_000], false).await, 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn bytes_that_buffers_absorb_allow_no_backlog() {
-        // A slow handshake, and then a burst.
-        let waits = [500, 0, 0, 0, 0];
+        // A slow handshake, a burst that fills the buffers, and their first refill.
+        let waits = [500, 0, 0, 0, 300];
         assert_eq!(backlog_after(&waits, false).await, 0);
         assert_eq!(backlog_after(&waits, true).await, 50);
     }
