@@ -50,11 +50,11 @@ impl ResponseTimes {
         times.push_front(time);
     }
 
-    /// Completes when the get that `clock` times is slower than the 95th percentile, and `pay` has succeeded.
+    /// Completes when the get that `clock` times is late, and `pay` has succeeded.
     pub(super) async fn until_hedge(&self, clock: &RequestClock, pay: impl Fn() -> bool) {
         // Fast backends answer before the percentile has to be computed.
         tokio::time::sleep(MIN_DELAY).await;
-        let Some(delay) = self.percentile(95).map(|p95| p95.max(MIN_DELAY)) else {
+        let Some(delay) = self.read_delay() else {
             return std::future::pending().await;
         };
         clock.until_late(delay).await;
@@ -62,6 +62,13 @@ impl ResponseTimes {
         while !pay() {
             tokio::time::sleep(delay).await;
         }
+    }
+
+    /// The 95th percentile, but at least a quarter above the median. Otherwise the jitter of a steady backend would use
+    /// up the budget on gets that are about to finish.
+    fn read_delay(&self) -> Option<Duration> {
+        let median = self.percentile(50)?;
+        Some(self.percentile(95)?.max(median * 5 / 4).max(MIN_DELAY))
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -87,6 +94,13 @@ mod tests {
             std::iter::from_fn(|| budget.withdraw(1).then_some(())).count()
         };
         assert_eq!([0, 19, 41, 10_000].map(hedges_after), [0, 0, 3, BURST as usize]);
+    }
+
+    #[test]
+    fn jitter_is_not_hedged() {
+        let times = ResponseTimes::default();
+        (38..=42).for_each(|millis| times.record(Duration::from_millis(millis)));
+        assert_eq!(times.read_delay(), Some(Duration::from_millis(50)));
     }
 
     #[test]
