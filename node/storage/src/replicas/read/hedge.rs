@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 const REQUESTS_PER_HEDGE: u32 = 20;
 /// Hedges that can be saved up.
 const BURST: u32 = 20;
+/// A get that is read ahead shares the link with its neighbours, so it is hedged this many times later.
+const STALL_FACTOR: u32 = 4;
 /// Response times that are kept of each backend.
 const WINDOW: usize = 256;
 /// A shorter wait would hedge against this node's own scheduling delays.
@@ -64,6 +66,13 @@ impl ResponseTimes {
         }
     }
 
+    /// Completes when the get that `clock` times is several times as late as a hedge requires.
+    pub(super) async fn until_stalled(&self, clock: &RequestClock) {
+        if let Some(delay) = self.read_delay() {
+            clock.until_late(delay * STALL_FACTOR).await;
+        }
+    }
+
     /// The 95th percentile, but at least a quarter above the median. Otherwise the jitter of a steady backend would use
     /// up the budget on gets that are about to finish.
     fn read_delay(&self) -> Option<Duration> {
@@ -101,6 +110,15 @@ mod tests {
         let times = ResponseTimes::default();
         (38..=42).for_each(|millis| times.record(Duration::from_millis(millis)));
         assert_eq!(times.read_delay(), Some(Duration::from_millis(50)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stall_is_four_times_as_late() {
+        let times = ResponseTimes::default();
+        times.record(Duration::from_millis(40));
+        let began = tokio::time::Instant::now();
+        times.until_stalled(&RequestClock::start()).await;
+        assert_eq!(began.elapsed(), Duration::from_millis(200));
     }
 
     #[test]

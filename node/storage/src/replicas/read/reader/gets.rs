@@ -102,7 +102,7 @@ impl PieceStream {
             let hedge = self
                 .reader
                 .until_hedge(gets[0].replica.backend, &clock, second, bytes);
-            let hedge = Self::once_claimed(self.claim.clone(), hedge);
+            let hedge = self.defer_hedge(gets[0].replica.backend, &clock, hedge);
             let first = select_all(gets.iter_mut().map(|get| &mut get.response))
                 .map(|(result, index, _)| (result, index));
             let finished = tokio::select! {

@@ -1,5 +1,6 @@
 //! Support for reading the ranges of a blob in parallel.
 
+use node_backend::request_clock::RequestClock;
 use raft_types::address::AttemptAddress;
 use raft_types::ids::{BackendId, BlobId};
 use tokio::sync::watch;
@@ -51,19 +52,31 @@ impl BlobReader {
 }
 
 impl PieceStream {
-    /// Hedges no get before the claim. Parallel ranges delay each other's responses, and the loser of a hedge is
-    /// billed.
+    /// Hedges a get only after the claim, and only if it has stalled. Parallel ranges delay each other's responses, and
+    /// the loser of a hedge is billed.
     pub(crate) fn hedging_after(mut self, claim: ClaimSignal) -> Self {
         self.claim = Some(claim);
         self
     }
 
-    /// Runs `hedge` once the client waits for this stream.
-    pub(super) async fn once_claimed(claim: Option<ClaimSignal>, hedge: impl Future<Output = ()>) {
-        if let Some(claim) = claim {
-            claim.until_claimed().await;
+    /// Runs `hedge`. If this stream is read ahead, first waits for the claim, and until the get at `backend` has stalled.
+    pub(super) fn defer_hedge<F: Future<Output = ()>>(
+        &self,
+        backend: BackendId,
+        clock: &RequestClock,
+        hedge: F,
+    ) -> impl Future<Output = ()> + use<F> {
+        let deferral = self.claim.clone().and_then(|claim| {
+            let attached = self.reader.backends.get(backend)?;
+            Some((claim, attached, clock.clone()))
+        });
+        async move {
+            if let Some((claim, attached, clock)) = deferral {
+                claim.until_claimed().await;
+                attached.response_times.until_stalled(&clock).await;
+            }
+            hedge.await;
         }
-        hedge.await;
     }
 
     pub(crate) fn blob(&self) -> BlobId {
