@@ -21,11 +21,29 @@ pub(super) const HINTS: &[(&str, &[&str], &str)] = &[
         &["restore"],
         "use `holdfast admin undelete` for objects, or `holdfast restore` for a lost cluster",
     ),
+    ("admin", &["start"], "use `holdfast serve` to run a node"),
+    (
+        "admin",
+        &["ls"],
+        "use `holdfast admin buckets list`, or list objects with an S3 client: `aws s3 ls s3://NAME`",
+    ),
+    (
+        "admin",
+        &["mb"],
+        "create buckets with an S3 client: `aws s3 mb s3://NAME`",
+    ),
+    (
+        "admin",
+        &["logs"],
+        "a node logs to standard error; under systemd, use `sudo journalctl -u holdfast`",
+    ),
+    ("jobs", &["list"], "use `holdfast admin jobs`"),
     (
         "backups",
         &["restore"],
         "use `holdfast restore`, on a stopped node",
     ),
+    ("backends", &["cost"], "use `holdfast admin backends usage`"),
     ("backends", &["create"], "use `holdfast admin backends add`"),
     (
         "backends",
@@ -92,9 +110,20 @@ fn tip(guess: &str, line: &[OsString]) -> Option<String> {
         return listed_tip(parent, guess);
     }
     // The first word is unknown, so `admin` may be missing before it.
-    let path = path_to(parser.find_subcommand("admin")?, guess);
-    path.map(|path| format!("use `holdfast admin {path}`"))
-        .or_else(|| listed_tip("admin", guess))
+    let admin = parser.find_subcommand("admin")?;
+    let Some(mut path) = path_to(admin, guess) else {
+        return listed_tip("admin", guess);
+    };
+    // Repeat the subcommands that follow, but no argument: it may be a secret.
+    let mut command = admin.find_subcommand(guess)?;
+    for word in line.iter().skip(2) {
+        let Some(inner) = command.find_subcommand(word) else {
+            break;
+        };
+        path = format!("{path} {}", inner.get_name());
+        command = inner;
+    }
+    Some(format!("use `holdfast admin {path}`"))
 }
 
 fn listed_tip(parent: &str, guess: &str) -> Option<String> {
@@ -146,8 +175,16 @@ mod tests {
             ("admin config", "cluster settings"),
             ("admin access users add ann", "users create"),
             ("admin users add ann", "users create"),
-            ("backends list", "`holdfast admin backends`"),
-            ("nodes list", "`holdfast admin cluster nodes`"),
+            ("admin backends cost", "`holdfast admin backends usage`"),
+            ("admin jobs list", "`holdfast admin jobs`"),
+            ("buckets list", "`holdfast admin buckets list`"),
+            ("buckets show list", "`holdfast admin buckets show`"),
+            ("nodes list", "`holdfast admin cluster nodes list`"),
+            ("jobs list", "`holdfast admin jobs`"),
+            ("start", "`holdfast serve`"),
+            ("ls", "aws s3 ls"),
+            ("mb s3://photos", "aws s3 mb"),
+            ("logs", "journalctl"),
             ("scrub", "jobs run scrub"),
         ] {
             let message = message(typed);
