@@ -15,8 +15,8 @@ static DETECTED: LazyLock<MemoryLimit> = LazyLock::new(|| {
     let machine = u64::try_from(u128::from(info.totalram) * u128::from(info.mem_unit)).unwrap_or(u64::MAX);
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let cgroup = cgroup_limit(Path::new("/sys/fs/cgroup"), &groups);
-    let limit = cgroup.or_else(|| nomad_limit(|name| std::env::var(name).ok()));
-    MemoryLimit(machine.min(limit.unwrap_or(machine)))
+    let nomad = nomad_limit(|name| std::env::var(name).ok());
+    MemoryLimit(effective_limit(machine, cgroup, nomad))
 });
 
 /// A memory limit in bytes.
@@ -48,6 +48,12 @@ impl MemoryLimit {
 /// Scales a size to the limit of this process.
 pub fn scaled(smallest: usize, full: usize) -> usize {
     MemoryLimit::of_process().scale(smallest, full)
+}
+
+/// Nomad's variables count unless a cgroup is seen to limit the process. Version 1 shows "no limit" as a huge number.
+fn effective_limit(machine: u64, cgroup: Option<u64>, nomad: Option<u64>) -> u64 {
+    let limit = cgroup.filter(|limit| *limit < machine).or(nomad);
+    machine.min(limit.unwrap_or(machine))
 }
 
 /// The lowest memory limit of these cgroups, of version 2 or 1, and their ancestors.
@@ -95,6 +101,13 @@ mod tests {
             };
             assert_eq!(nomad_limit(variable), limit, "{memory:?} {memory_max:?}");
         }
+    }
+
+    #[test]
+    fn an_unlimited_cgroup_does_not_hide_nomad() {
+        assert_eq!(effective_limit(1000, Some(i64::MAX as u64), Some(256)), 256);
+        assert_eq!(effective_limit(1000, Some(512), Some(256)), 512);
+        assert_eq!(effective_limit(1000, None, None), 1000);
     }
 
     #[test]
