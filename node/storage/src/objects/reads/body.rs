@@ -105,6 +105,8 @@ struct Reading {
     is_stepwise: bool,
     /// Whether the read has reserved only its floor.
     has_floor: bool,
+    /// Whether a client has its first bytes, so that a failure would break the body instead of being a status.
+    has_begun: bool,
     /// Bytes of the object that no looked-up piece covers yet.
     left: Range<u64>,
 }
@@ -165,6 +167,7 @@ impl ObjectBody {
             window: None,
             is_stepwise: false,
             has_floor: false,
+            has_begun: false,
             current: None,
             left: range.clone(),
         };
@@ -200,6 +203,7 @@ impl ObjectBody {
         }
         reading.allow_parallel(length);
         let first = reading.next().await?;
+        reading.has_begun = reading.source.is_for_client();
         if first.as_ref().is_some_and(|first| first.len() as u64 == length) {
             return Ok(Self {
                 first,
@@ -291,6 +295,7 @@ impl Reading {
                     Ok(Some(bytes)) => return Ok(Some(bytes)),
                     Ok(None) => self.current = None,
                     Err(error) if self.find_again(&error).await? => {}
+                    Err(_) if Box::pin(self.retry_in_mid_body()).await => {}
                     Err(error) => return Err(read_failed(&error)),
                 }
                 continue;
@@ -324,6 +329,13 @@ impl Reading {
                 opening.await
             };
             self.current = Some(opened.map_err(|error| read_failed(&error))?);
+        }
+    }
+
+    async fn retry_in_mid_body(&mut self) -> bool {
+        match &mut self.current {
+            Some(current) if self.has_begun => current.retry_after_pause().await,
+            _ => false,
         }
     }
 

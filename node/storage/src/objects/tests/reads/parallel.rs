@@ -408,6 +408,37 @@ async fn range_that_failed_early_is_resumed_in_its_turn() {
 }
 
 #[tokio::test]
+async fn download_outlasts_a_brief_outage_of_its_only_provider() {
+    let rig = Rig::new(Options::default()).await;
+    let mut client = rig.open(0..LENGTH).await;
+    client.read_to(UNIT).await;
+    let outage = Fault::FailBefore(|| ErrorKind::Unavailable);
+    let rule = on_reads(&rig.world, 0, When::Always, outage);
+    let script = &rig.world.backends[0].script;
+    let recover = async {
+        script.until_fired(rule, 1).await;
+        sleep(3 * SETTLE).await;
+        script.end(rule);
+    };
+    tokio::join!(rig.finish_read(client), recover);
+    rig.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn download_ends_if_the_outage_lasts() {
+    let rig = Rig::new(Options::default()).await;
+    let mut client = rig.open(0..LENGTH).await;
+    client.read_to(UNIT).await;
+    let outage = Fault::FailBefore(|| ErrorKind::Unavailable);
+    let rule = on_reads(&rig.world, 0, When::Always, outage);
+    while client.body.next().await.unwrap().is_ok() {}
+    let gets = rig.world.backends[0].script.fired(rule);
+    assert!(gets <= 5 * 2 + 2 + 5, "{gets}");
+    drop(client);
+    rig.world.shutdown().await;
+}
+
+#[tokio::test]
 async fn corrupt_only_replica_ends_the_body_before_the_bad_chunk() {
     let rig = Rig::new(Options::default()).await;
     let blob = rig.world.blobs_of("k")[0];

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use node_backend::{Class, ErrorKind};
+use node_backend::{Class, ErrorKind, backoff};
 use raft_types::records::{Replica, ReplicaState};
 
 use super::counters::count_damage;
-use super::{PieceStream, ReplicaError, ReplicaSource};
+use super::{BlobReader, PieceStream, ReplicaError, ReplicaSource};
 
 /// Maximum number of reconnects for one piece, which is at most 1 GiB. A backend that disconnects more often is
 /// failing, and each request to it is billed.
@@ -15,6 +15,12 @@ const REOPENINGS: u32 = 8;
 /// A get that fails within this time was refused or reset, not timed out, so the client can wait for a retry.
 const QUICK_FAILURE: Duration = Duration::from_secs(1);
 
+/// Retries of one piece in the middle of a download. Their pauses add up to between 1.5 and 3 s.
+const PAUSED_RETRIES: u32 = 5;
+
+/// A get that took longer to fail has probably timed out. Shorter ones include the pause that a provider asked for.
+const BRIEF_FAILURE: Duration = Duration::from_secs(3);
+
 /// The retries that one piece has left.
 #[derive(Debug)]
 pub(super) struct RetryAllowance {
@@ -22,6 +28,9 @@ pub(super) struct RetryAllowance {
     reopenings: u32,
     /// For one get that failed quickly.
     has_second_try: bool,
+    /// The last replica at a provider whose failure may pass within seconds.
+    briefly_failed: Option<Replica>,
+    pauses: u32,
 }
 
 impl Default for RetryAllowance {
@@ -29,7 +38,16 @@ impl Default for RetryAllowance {
         Self {
             reopenings: REOPENINGS,
             has_second_try: true,
+            briefly_failed: None,
+            pauses: 0,
         }
+    }
+}
+
+impl BlobReader {
+    fn is_at_provider(&self, replica: &Replica) -> bool {
+        let attached = self.backends.get(replica.backend);
+        attached.is_some_and(|attached| self.backends.is_provider(&attached))
     }
 }
 
@@ -48,6 +66,12 @@ impl PieceStream {
         }
         let is_transient =
             matches!(&error, ReplicaError::Backend(error) if matches!(error.kind(), ErrorKind::Unavailable));
+        if waited < BRIEF_FAILURE
+            && matches!(&error, ReplicaError::Backend(error) if error.class() == Class::Retry)
+            && self.reader.is_at_provider(&replica)
+        {
+            self.retries.briefly_failed = Some(replica.clone());
+        }
         self.note_failure(&replica, error);
         if is_transient
             && self.retries.has_second_try
@@ -57,6 +81,22 @@ impl PieceStream {
             self.retries.has_second_try = false;
             self.candidates.try_last(replica);
         }
+    }
+
+    /// After every replica has failed, backs off and queues a provider's replica again. Returns whether it did.
+    ///
+    /// Only for a download whose status has been sent. Clients retry a 503, but most do not resume a broken body.
+    pub(crate) async fn retry_after_pause(&mut self) -> bool {
+        let Some(replica) = self.retries.briefly_failed.take() else {
+            return false;
+        };
+        if self.retries.pauses == PAUSED_RETRIES {
+            return false;
+        }
+        self.retries.pauses += 1;
+        tokio::time::sleep(backoff::delay(self.retries.pauses)).await;
+        self.candidates.try_last(replica);
+        true
     }
 
     /// Handles a get whose body failed. Unless its connection may have been idle, that counts as a failed get.
