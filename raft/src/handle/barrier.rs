@@ -129,6 +129,11 @@ impl Barrier {
         self.sole.is_current().then(|| ReadIndex(*self.applied.borrow()))
     }
 
+    /// Sends all later readers to the rounds, which fail once the node has stopped.
+    pub(crate) fn end_fast_path(&self) {
+        self.sole.resign();
+    }
+
     /// How long a caller waits while there is no leader.
     pub(crate) fn leader_wait(&self) -> Duration {
         self.leader_wait

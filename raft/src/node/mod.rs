@@ -210,7 +210,10 @@ impl Node {
             }
             close(&log, &state)
         });
-        closed.await.map_err(|error| Error::Start {
+        let closed = closed.await;
+        // The runtime may have dropped the leadership watcher before that saw the core stop.
+        shared.barrier.end_fast_path();
+        closed.map_err(|error| Error::Start {
             what: "the thread that closes the databases",
             source: std::io::Error::other(error),
         })?
