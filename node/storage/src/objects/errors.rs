@@ -218,7 +218,7 @@ pub(crate) fn write_failed(error: WriteError) -> WriteRefusal {
 /// A body could not be read.
 pub(crate) fn read_failed(error: &ReadError) -> Error {
     if matches!(error, ReadError::Replicas { last: Some(last), .. } if last.is_over_budget()) {
-        return over_budget("GetObject", "read", Error::BudgetSpent);
+        return read_over_budget();
     }
     if matches!(error, ReadError::Replicas { last: Some(last), .. } if last.is_local_overload()) {
         return super::memory::SLOW_DOWN;
@@ -233,10 +233,15 @@ pub(crate) fn read_failed(error: &ReadError) -> Error {
     }
 }
 
+/// The monthly budgets do not cover a read.
+pub(crate) fn read_over_budget() -> Error {
+    over_budget("GetObject", "read", Error::BudgetSpent)
+}
+
 /// The store of an import or migration has failed a client's request.
 pub(crate) fn store_failed(error: &node_backend::Error) -> Error {
     if error.is_over_budget() {
-        return over_budget("GetObject", "read", Error::BudgetSpent);
+        return read_over_budget();
     }
     tracing::warn!(
         error = error as &dyn std::error::Error,

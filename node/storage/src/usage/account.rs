@@ -276,6 +276,22 @@ impl Account {
         spent(&settings, Budget::ordinary, &usage.committed, &cost).is_some()
     }
 
+    /// An upper bound of what ordinary requests may still spend of each resource this month. Grants count as unspent,
+    /// because other nodes may return theirs.
+    pub(crate) fn most_left(&self) -> Counts {
+        let settings = self.settings();
+        let usage = self.this_month().ok().flatten().unwrap_or_default();
+        let used = usage.client + usage.housekeeping;
+        Counts::from_fn(|resource| {
+            let limits = settings.budgets.iter().map(Budget::ordinary);
+            limits
+                .filter(|limit| limit.covers(resource))
+                .map(|limit| limit.max.saturating_sub(limit.used(&used)))
+                .min()
+                .unwrap_or(u64::MAX)
+        })
+    }
+
     /// What is left of all budgets.
     #[doc(hidden)]
     pub fn left(&self) -> BudgetLeft {

@@ -2,6 +2,7 @@
 
 mod ahead;
 mod borrowing;
+mod budgets;
 mod buffered_range;
 mod decrypt_ahead;
 mod parallel;
@@ -24,12 +25,13 @@ use raft_types::BlobId;
 use raft_types::records::{BlobRecord, Content};
 
 use self::ahead::PrefetchedPiece;
+use self::budgets::exceeds_budgets;
 use self::parallel::ParallelRanges;
 use super::successive::{self, ReadAheadTable};
 use crate::keys::{BucketKeys, KeySet};
 use crate::metadata::ReadGuard;
 use crate::metadata::{Metadata, RequestView};
-use crate::objects::errors::{read_failed, state_fault};
+use crate::objects::errors::{read_failed, read_over_budget, state_fault};
 use crate::objects::memory::{SLOW_DOWN, UserBudget, held_by};
 use crate::replicas::{BlobReader, PieceRead, PieceStream, ReadError};
 
@@ -188,6 +190,12 @@ impl ObjectBody {
                 ));
             }
         }
+        if reading.source.is_for_client()
+            && !reading.uses_cache
+            && exceeds_budgets(&reading.source.reader.backends, &reading.pieces)
+        {
+            return Err(read_over_budget());
+        }
         let memory = Some(memory);
         if let Some(floor) = floor {
             reading.has_floor = true;
@@ -304,7 +312,8 @@ impl Reading {
                 continue;
             }
             let next = self.ahead.pop_front();
-            if next.as_ref().is_none_or(PrefetchedPiece::is_in_flight) {
+            let was_held_back = std::mem::take(&mut self.parallel.holds_back_piece);
+            if !was_held_back && next.as_ref().is_none_or(PrefetchedPiece::is_in_flight) {
                 self.window = Some(
                     self.window
                         .map_or(0, |window| (window * 4).clamp(READ_AHEAD.0, READ_AHEAD.1)),
@@ -347,6 +356,7 @@ impl Reading {
         {
             self.refill().await?;
             if self.expects_ranges() {
+                self.parallel.holds_back_piece = true;
                 break;
             }
             let needed = self

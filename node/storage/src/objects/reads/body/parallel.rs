@@ -66,6 +66,9 @@ pub(super) struct ParallelRanges {
     /// The chunks that the current range had read before its turn.
     pub(super) buffered: BufferedChunks,
     ranges: VecDeque<BufferedRange>,
+    /// Whether the next piece was cut off or left unopened for ranges. A serial read would not wait for it, so that wait
+    /// must not grow `Reading::window`.
+    pub(super) holds_back_piece: bool,
 }
 
 /// How the time since the first chunk divides between the two sides of a download.
@@ -259,6 +262,7 @@ impl Reading {
             // The bytes are the same as without the cut.
             if backends.admit_extra(provider, cost(Operation::Get, 0)) {
                 self.cut_next_piece(end);
+                self.parallel.holds_back_piece = true;
             } else {
                 self.parallel.phase = Phase::Off;
             }

@@ -256,6 +256,28 @@ async fn slow_client_gets_the_rest_in_one_get() {
 }
 
 #[tokio::test]
+async fn slow_client_opens_no_more_parts_than_a_serial_one() {
+    // The probe leaves parts of 2 and 5 units unopened, cuts those of 16, and does both with those of 6.
+    for units in [2, 5, 6, 16] {
+        let rig = Rig::new(blobs_of(units)).await;
+        let abandon = async |has_extra_requests| {
+            rig.world.attached.set_extra_requests(has_extra_requests);
+            let mut client = rig.open(0..LENGTH).await;
+            client.chunk_time = 10 * CHUNK_TIME;
+            client.read_to(12 * UNIT).await;
+            sleep(SETTLE).await;
+            drop(client);
+            rig.take_traffic(0)
+        };
+        let probed = abandon(true).await;
+        let serial = abandon(false).await;
+        assert!(probed.gets <= serial.gets + 1, "{probed:?} {serial:?}");
+        assert!(probed.requested <= serial.requested, "{probed:?} {serial:?}");
+        rig.world.shutdown().await;
+    }
+}
+
+#[tokio::test]
 async fn paused_client_keeps_its_ranges_but_not_their_connections() {
     let rig = Rig::new(Options::default()).await;
     let serial = rig.read_serially(0..LENGTH).await;
@@ -361,6 +383,52 @@ async fn small_budgets_get_one_get() {
         assert!(rig.take_traffic(0).requested > LENGTH);
     }
     rig.world.shutdown().await;
+}
+
+/// Reads the first `length` bytes of the object. Only a refusal before the first byte is an error.
+async fn download(world: &World, length: u64) -> Result<(), Error> {
+    let mut body = world.open("k", 0..length).await?;
+    let mut received = 0;
+    while let Some(chunk) = body.next().await {
+        received += chunk.expect("the body broke").len() as u64;
+    }
+    assert_eq!(received, length);
+    Ok(())
+}
+
+#[tokio::test]
+async fn download_over_budget_is_refused_before_its_first_byte() {
+    let world = World::with(blobs_of(8)).await;
+    world.put("k", &bytes(1, LENGTH as usize)).await.unwrap();
+    world.limit_egress(0, 130 * UNIT);
+    download(&world, LENGTH).await.unwrap();
+    download(&world, LENGTH).await.unwrap();
+    assert!(matches!(download(&world, LENGTH).await, Err(Error::BudgetSpent)));
+    // The refusal has spent nothing.
+    download(&world, 28 * UNIT).await.unwrap();
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn download_may_use_the_budgets_of_all_replicas() {
+    let world = World::with(Options {
+        blob_bytes: 8 * UNIT,
+        ..Options::two_copies()
+    })
+    .await;
+    world.put("k", &bytes(1, LENGTH as usize)).await.unwrap();
+    world.until_under_way(0).await;
+    world.limit_egress(0, 30 * UNIT);
+    world.limit_egress(1, 30 * UNIT);
+    download(&world, LENGTH).await.unwrap();
+    assert!(matches!(download(&world, LENGTH).await, Err(Error::BudgetSpent)));
+
+    world.change_policy(|policy| {
+        let name = policy.backends[1].name.clone();
+        policy.budgets.entry(name).or_default().budgets.clear();
+    });
+    download(&world, LENGTH).await.unwrap();
+    world.shutdown().await;
 }
 
 #[tokio::test]
