@@ -9,10 +9,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft_types::BackendId;
 use raft_types::records::{Counts, Resource};
+use tokio::time::Instant;
 
 use super::Backends;
 use crate::usage::Account;
@@ -51,11 +53,22 @@ impl Default for ExtraSizes {
 pub(crate) struct ExtraRequests {
     is_off: AtomicBool,
     sizes: Mutex<ExtraSizes>,
+    cutting_resumes_at: Mutex<Option<Instant>>,
 }
 
 impl ExtraRequests {
     pub(crate) fn sizes(&self) -> ExtraSizes {
         *self.sizes.lock()
+    }
+
+    pub(crate) fn pause_cutting(&self, time: Duration) {
+        *self.cutting_resumes_at.lock() = Some(Instant::now() + time);
+    }
+
+    pub(crate) fn is_cutting_paused(&self) -> bool {
+        self.cutting_resumes_at
+            .lock()
+            .is_some_and(|at| Instant::now() < at)
     }
 
     #[cfg(any(test, feature = "testing"))]
@@ -149,7 +162,7 @@ impl Backends {
                 .iter()
                 .any(|budget| budget.limit.covers(resource))
         };
-        !Resource::REQUESTS.into_iter().any(is_limited)
+        !Resource::REQUESTS.into_iter().any(is_limited) && !self.extra_requests.is_cutting_paused()
     }
 
     /// The backend's account, if the setting is on, it is a provider, and `cost` would leave no budget tight.

@@ -22,6 +22,7 @@
 mod buffers;
 mod cut;
 mod progress;
+mod response_wait;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,6 +42,7 @@ use tokio::time::{Instant, timeout};
 
 pub(crate) use self::buffers::BlobBuffers;
 use self::progress::SendProgress;
+use self::response_wait::ResponseWait;
 use super::epoch::Epochs;
 use super::fanout::FanOut;
 use super::loan::WriteMemory;
@@ -245,6 +247,7 @@ impl<'a> ParallelWrite<'a> {
             }
         };
 
+        let _wait = ResponseWait::begin(fanout.route().backends());
         let finished = fanout.finish().await?;
         self.route.lock().adopt_exclusions(&route);
         progress.note_stored();

@@ -112,6 +112,15 @@ async fn four_blobs_are_in_flight() {
 }
 
 #[tokio::test]
+async fn no_body_is_cut_during_a_pause() {
+    let world = providers(2).await;
+    let extra = world.attached.extra_requests();
+    extra.pause_cutting(Duration::from_hours(1));
+    assert_eq!(blobs_after_put(&world, CUT).await, 1);
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn blobs_are_equal_and_only_bodies_of_middle_size_are_cut() {
     let world = providers(2).await;
     for (length, count) in [

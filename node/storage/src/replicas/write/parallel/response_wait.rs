@@ -1,0 +1,61 @@
+//! Stops the cutting of bodies on an uplink that is too slow for it.
+//!
+//! A proxy or tunnel may accept megabytes per connection at once, and hide the link's rate. Parallel blobs then wait
+//! several times as long for their responses as a single one would, and can time out on every try. The first late
+//! response reveals such a link, so the client's retry is sent as one blob.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::replicas::attached::Backends;
+
+/// Half of the default `server.backend_timeout`.
+const LONGEST_WAIT: Duration = Duration::from_secs(15);
+
+/// How long this node then cuts no body.
+const PAUSE: Duration = Duration::from_hours(1);
+
+/// Times a blob from its last byte until it is stored, fails or is cancelled.
+pub(super) struct ResponseWait {
+    backends: Arc<Backends>,
+    began: Instant,
+}
+
+impl ResponseWait {
+    pub(super) fn begin(backends: &Arc<Backends>) -> Self {
+        Self {
+            backends: Arc::clone(backends),
+            began: Instant::now(),
+        }
+    }
+}
+
+impl Drop for ResponseWait {
+    fn drop(&mut self) {
+        if self.began.elapsed() > LONGEST_WAIT {
+            self.backends.extra_requests().pause_cutting(PAUSE);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_response_pauses_cutting_for_an_hour() {
+        let backends = Arc::new(Backends::default());
+        for (seconds, is_paused) in [(14, false), (16, true)] {
+            let wait = ResponseWait::begin(&backends);
+            advance(Duration::from_secs(seconds)).await;
+            drop(wait);
+            assert_eq!(backends.extra_requests().is_cutting_paused(), is_paused);
+        }
+        advance(PAUSE).await;
+        assert!(!backends.extra_requests().is_cutting_paused());
+    }
+}
