@@ -107,7 +107,7 @@ struct Reading {
     is_stepwise: bool,
     /// Whether the read has reserved only its floor.
     has_floor: bool,
-    /// Whether a client has its first bytes, so that a failure would break the body instead of being a status.
+    /// Whether the first chunk is out, so that a failure would break the body instead of being a status.
     has_begun: bool,
     /// Bytes of the object that no looked-up piece covers yet.
     left: Range<u64>,
@@ -211,7 +211,6 @@ impl ObjectBody {
         }
         reading.allow_parallel(length);
         let first = reading.next().await?;
-        reading.has_begun = reading.source.is_for_client();
         if first.as_ref().is_some_and(|first| first.len() as u64 == length) {
             return Ok(Self {
                 first,
@@ -300,7 +299,10 @@ impl Reading {
             if let Some(current) = &mut self.current {
                 current.set_stepwise(self.is_stepwise);
                 match current.next().await {
-                    Ok(Some(bytes)) => return Ok(Some(bytes)),
+                    Ok(Some(bytes)) => {
+                        self.has_begun = true;
+                        return Ok(Some(bytes));
+                    }
                     Ok(None) => self.current = None,
                     Err(error) if self.find_again(&error).await? => {}
                     Err(_) if Box::pin(self.retry_in_mid_body()).await => {}
@@ -343,7 +345,9 @@ impl Reading {
 
     async fn retry_in_mid_body(&mut self) -> bool {
         match &mut self.current {
-            Some(current) if self.has_begun => current.retry_after_pause().await,
+            Some(current) if self.has_begun && self.source.is_for_client() => {
+                current.retry_after_pause().await
+            }
             _ => false,
         }
     }

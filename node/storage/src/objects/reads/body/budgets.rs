@@ -1,8 +1,8 @@
 //! Refuses a download of several blobs that the monthly budgets cannot pay for.
 //!
 //! Each get is charged when it is sent, so such a download would otherwise spend the rest of the budgets and then
-//! break. The check compares a lower bound of the cost with an upper bound of what is left, so it refuses no read that
-//! could finish, whichever replicas or shards serve it.
+//! break. The check compares a lower bound of the cost with an upper bound of what is left, so it holds whichever replicas
+//! or shards serve the read. As for a single blob, gets in flight count in full, and the next month does not count.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
