@@ -159,22 +159,42 @@ impl Walk<'_> {
         let Some(mut earlier) = writes.next() else {
             return Ok(());
         };
+        // The newest write with all its blobs among those that `earlier` has superseded.
+        let mut intact = None;
         for mut write in writes {
             let repeats = write.repeats(&earlier);
             if repeats && !write.has_all_blobs() {
                 std::mem::swap(&mut earlier, &mut write);
             }
             if repeats || (earlier.is_null() && write.is_null()) {
+                if earlier.has_all_blobs() {
+                    intact = Some(earlier.id());
+                }
                 self.draft.note(
                     FindingKind::Superseded,
                     earlier.finding(format!("by {}", write.id())),
                 )?;
             } else {
-                self.adopt(earlier)?;
+                self.adopt(earlier, intact.take())?;
             }
             earlier = write;
         }
-        self.adopt(earlier)
+        self.adopt(earlier, intact)
+    }
+
+    /// An incomplete write may have been acknowledged and then damaged, or rejected and then partly collected. No footer
+    /// tells which, so the operator decides whether the `intact` write that it has superseded returns.
+    fn note_incomplete(&mut self, write: &Write, intact: Option<BlobId>) -> Result<(), RebuildError> {
+        let cause = "one of its blobs has no intact copy, or too few intact shards";
+        let detail = match intact {
+            Some(intact) => format!(
+                "{cause}; the older write {intact} is intact: to get it, rebuild again before you accept, with \
+                 `--skip {}`, and also skip any write of this key between the two",
+                write.id()
+            ),
+            None => cause.to_owned(),
+        };
+        self.draft.note(FindingKind::Incomplete, write.finding(detail))
     }
 
     /// Adds the default retention of the write's time. Returns whether it had to drop an ACL.
@@ -241,12 +261,9 @@ impl Walk<'_> {
         Ok(record.versioning)
     }
 
-    fn adopt(&mut self, mut write: Write) -> Result<(), RebuildError> {
+    fn adopt(&mut self, mut write: Write, intact: Option<BlobId>) -> Result<(), RebuildError> {
         if !write.has_all_blobs() {
-            return self.draft.note(
-                FindingKind::Incomplete,
-                write.finding("one of its blobs has no intact copy, or too few intact shards"),
-            );
+            return self.note_incomplete(&write, intact);
         }
         let mut finding = write.finding("");
         let has_lost_acl = self.complete_attributes(&mut write)?;

@@ -127,6 +127,47 @@ async fn a_parallel_put_that_lost_a_blob_supersedes_nothing() {
 }
 
 #[tokio::test]
+async fn an_incomplete_write_names_the_intact_one_that_it_hides() {
+    let mut site = site_that_cuts(Options::default()).await;
+    site.put("key", 1).await;
+    site.put("key", 2).await;
+    let intact = site.old.blobs_of("key")[0];
+    // No footer tells these from rejected PUTs that were partly collected. The second key has no older write.
+    let mut incomplete = Vec::new();
+    for key in ["key", "key", "new"] {
+        site.old.put(key, &bytes(3, CUT_LENGTH)).await.unwrap();
+        incomplete.push(site.old.blobs_of(key)[0]);
+        assert!(site.old.backends[0].memory.lose(&site.attempt(key, 0)));
+    }
+
+    let mut world = site.rebuild().await;
+    assert_absent(&world, "key").await;
+    let entries =
+        queries::findings(&world.metadata.local(), FindingKind::Incomplete, None, usize::MAX).unwrap();
+    let detail_of = |write| {
+        let (_, entry) = entries
+            .iter()
+            .find(|(_, entry)| entry.blob == Some(write))
+            .unwrap();
+        entry.detail.clone()
+    };
+    let detail = detail_of(incomplete[1]);
+    assert!(detail.contains(&format!("{intact} is intact")), "{detail}");
+    assert!(detail.contains(&format!("--skip {}", incomplete[1])), "{detail}");
+    assert!(!detail_of(incomplete[2]).contains("--skip"));
+
+    // The hidden write outlasts garbage collection.
+    accept(&world).await;
+    world.settle().await;
+    world.keys.keep_keyring().await.unwrap();
+    site = Site::of(world, Options::default());
+    site.choices.skip.extend(incomplete);
+    let world = site.rebuild().await;
+    assert_holds(&world, "key", 2).await;
+    finish(world).await;
+}
+
+#[tokio::test]
 async fn what_was_not_collected_is_listed_and_never_goes_before_a_later_write() {
     let site = Site::new(Options::two_copies()).await;
     for seed in 1..=20 {
