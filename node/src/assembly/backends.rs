@@ -19,6 +19,7 @@ impl Context<'_> {
     /// Applies the storage policy and quotas, then attaches the configured backends.
     pub(super) async fn attach_backends(&self, access: BackendAccess) -> Result<AttachParts, AssembleError> {
         self.backends.set_min_spread(self.settings.min_spread);
+        self.backends.set_backend_timeout(self.settings.backend_timeout);
         self.backends
             .set_policy(storage_policy(self.settings, &self.local.name));
         // No quota is granted under revision 0. `Adopted` sets the real revision later.

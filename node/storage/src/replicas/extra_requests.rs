@@ -53,12 +53,17 @@ impl Default for ExtraSizes {
 pub(crate) struct ExtraRequests {
     is_off: AtomicBool,
     sizes: Mutex<ExtraSizes>,
+    backend_timeout: Mutex<Option<Duration>>,
     cutting_resumes_at: Mutex<Option<Instant>>,
 }
 
 impl ExtraRequests {
     pub(crate) fn sizes(&self) -> ExtraSizes {
         *self.sizes.lock()
+    }
+
+    pub(crate) fn backend_timeout(&self) -> Option<Duration> {
+        *self.backend_timeout.lock()
     }
 
     pub(crate) fn pause_cutting(&self, time: Duration) {
@@ -111,6 +116,12 @@ impl Backends {
     #[doc(hidden)]
     pub fn set_extra_requests(&self, is_on: bool) {
         self.extra_requests.is_off.store(!is_on, Ordering::Relaxed);
+    }
+
+    /// Records the `server.backend_timeout` of the adapters, which the blobs of a cut body must stay well within.
+    #[doc(hidden)]
+    pub fn set_backend_timeout(&self, timeout: Duration) {
+        *self.extra_requests.backend_timeout.lock() = Some(timeout);
     }
 
     /// Lets small objects take the paths of large ones. `unit` replaces one MiB in the default sizes.

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::replicas::attached::Backends;
 
-/// Half of the default `server.backend_timeout`.
+/// A response is late after this time, or after half of `server.backend_timeout` if that is shorter.
 const LONGEST_WAIT: Duration = Duration::from_secs(15);
 
 /// How long this node then cuts no body.
@@ -34,8 +34,12 @@ impl ResponseWait {
 
 impl Drop for ResponseWait {
     fn drop(&mut self) {
-        if self.began.elapsed() > LONGEST_WAIT {
-            self.backends.extra_requests().pause_cutting(PAUSE);
+        let extra = self.backends.extra_requests();
+        let limit = extra
+            .backend_timeout()
+            .map_or(LONGEST_WAIT, |timeout| LONGEST_WAIT.min(timeout / 2));
+        if self.began.elapsed() > limit {
+            extra.pause_cutting(PAUSE);
         }
     }
 }
@@ -57,5 +61,17 @@ mod tests {
         }
         advance(PAUSE).await;
         assert!(!backends.extra_requests().is_cutting_paused());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_short_backend_timeout_lowers_the_limit() {
+        for (timeout, seconds, is_paused) in [(10, 4, false), (10, 6, true), (300, 16, true)] {
+            let backends = Arc::new(Backends::default());
+            backends.set_backend_timeout(Duration::from_secs(timeout));
+            let wait = ResponseWait::begin(&backends);
+            advance(Duration::from_secs(seconds)).await;
+            drop(wait);
+            assert_eq!(backends.extra_requests().is_cutting_paused(), is_paused);
+        }
     }
 }
