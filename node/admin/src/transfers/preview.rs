@@ -9,7 +9,9 @@ use node_storage::jobs::ExpiryScan;
 use node_storage::metadata::ExpiryTime;
 use node_storage::objects::{copied_lock, retried};
 use raft::{Clock, SystemClock};
-use raft_machine::queries;
+use raft_machine::ReadTables;
+use raft_machine::queries::{self, ListEntry, ListQuery, ListStart};
+use raft_types::BucketId;
 
 use super::plan::Plan;
 use super::{PAGE, check_cursor, store_failed};
@@ -77,15 +79,13 @@ impl Plan {
     ) -> Result<TransferEstimate, Error> {
         check_cursor(&after)?;
         if self.spec.is_export {
-            self.scan(service, "", 1).await?;
-            let all = queries::bucket_counters(&service.metadata.local(), self.key.bucket).map_err(fault)?;
-            return Ok(TransferEstimate {
-                objects: all.objects,
-                bytes: all.bytes,
-                requests: 2 * all.objects + (all.bytes >> 23),
-                copied_bytes: all.bytes,
-                next: None,
-            });
+            if after.is_empty() {
+                self.scan(service, "", 1).await?;
+            }
+            let bucket = self.key.bucket;
+            return service
+                .query(move |view| estimate_export(&view.for_scan(), bucket, after))
+                .await;
         }
         let factor = service.backends.policy().default_factor(&self.bucket.name);
         let gets = u64::from(self.spec.copies_all || factor > 1);
@@ -111,4 +111,39 @@ impl Plan {
         estimate.copied_bytes = gets * estimate.bytes;
         Ok(estimate)
     }
+}
+
+/// Lists the current versions, because the bucket's byte counter includes noncurrent ones.
+fn estimate_export(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    after: String,
+) -> Result<TransferEstimate, Error> {
+    let mut estimate = TransferEstimate {
+        next: Some(after),
+        ..Default::default()
+    };
+    for _ in 0..PAGES_ESTIMATED {
+        let Some(cursor) = estimate.next.take() else { break };
+        let query = ListQuery {
+            bucket,
+            prefix: Bytes::new(),
+            delimiter: Bytes::new(),
+            start: ListStart::from_marker(cursor.into(), b"", b""),
+            limit: PAGE,
+        };
+        let page = queries::list_objects(tables, &query).map_err(fault)?;
+        let mut last_key = None;
+        for entry in page.entries {
+            if let ListEntry::Object(key, object) = entry {
+                estimate.objects += 1;
+                estimate.bytes += object.size;
+                last_key = Some(key);
+            }
+        }
+        estimate.next = page.next.and(last_key).map(|key| key.as_str().to_owned());
+    }
+    estimate.requests = 2 * estimate.objects + (estimate.bytes >> 23);
+    estimate.copied_bytes = estimate.bytes;
+    Ok(estimate)
 }

@@ -6,9 +6,13 @@ use std::time::UNIX_EPOCH;
 
 use api_admin::port::{Admin, AdminRole};
 use api_admin::proto::transfer_runs_server::TransferRuns;
+use api_admin::proto::transfers_server::Transfers;
 use api_admin::proto::{
-    RunRequest, TransferName, TransferOptions, TransferRequest, TransferStatus, VerifyTransferRequest,
+    EstimateTransferRequest, RunRequest, TransferName, TransferOptions, TransferRequest, TransferStatus,
+    VerifyTransferRequest,
 };
+use api_s3::port::Versioning;
+use bytes::Bytes;
 use node_backend::Reply;
 use node_backend::plain::{Directory, PlainStore};
 use node_storage::objects::Stores;
@@ -102,6 +106,34 @@ async fn bad_options_are_refused() {
     ] {
         let refusal = node.start(kind, "memory-1:", options).await.unwrap_err();
         assert!(refusal.contains(cause), "{refusal}");
+    }
+}
+
+#[tokio::test]
+async fn export_estimate_counts_only_current_versions() {
+    let node = Fixture::new().await;
+    node.world.set_versioning(Versioning::Enabled).await;
+    for (key, size) in [("a", 100), ("a", 1), ("b", 2), ("deleted", 400)] {
+        node.world.put(key, &Bytes::from(vec![0_u8; size])).await.unwrap();
+    }
+    node.world.delete("deleted").await.unwrap();
+
+    for (after, objects, bytes) in [("", 2, 3), ("a", 1, 2)] {
+        let request = EstimateTransferRequest {
+            transfer: Some(TransferRequest {
+                kind: "export".to_owned(),
+                bucket: "bucket".to_owned(),
+                store: "site".to_owned(),
+                ..Default::default()
+            }),
+            after: after.to_owned(),
+        };
+        let response = node.admin.estimate_transfer(authenticated(request)).await;
+        let estimate = response.unwrap().into_inner();
+        assert_eq!(estimate.objects, objects);
+        assert_eq!(estimate.bytes, bytes);
+        assert_eq!(estimate.copied_bytes, bytes);
+        assert_eq!(estimate.next, None);
     }
 }
 
