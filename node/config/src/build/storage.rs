@@ -54,12 +54,22 @@ pub(super) fn selected(
     findings: &mut Diagnostics,
 ) -> Option<Vec<BackendName>> {
     let names = key.as_ref()?;
-    let allowed: Vec<_> = backends
+    let allowed: Vec<BackendName> = backends
         .iter()
         .filter(|backend| names.iter().any(|name| name == backend.name.as_str()))
         .map(|backend| backend.name.clone())
         .collect();
-    if allowed.is_empty() || allowed.len() < names.len() {
+    let unknown = names
+        .iter()
+        .find(|name| !allowed.iter().any(|known| known.as_str() == name.as_str()));
+    if let Some(name) = unknown {
+        findings.problem(
+            key.path(),
+            format!(
+                "lists {name:?}, which is not a valid entry of `backends`; remove it here, or define it there"
+            ),
+        );
+    } else if allowed.is_empty() || allowed.len() < names.len() {
         findings.problem(
             key.path(),
             "must list one or more names from `backends`, each once",

@@ -35,7 +35,8 @@ fn unsatisfiable_classes_are_refused() {
         ("erasure: 2+1, replication_factor: 2", "", "only one"),
         ("erasure_min_size: 1MiB", "", "only with erasure"),
         ("backends: [a], replication_factor: 2", "", "needs 2 backends"),
-        ("backends: [a, x]", "", "names from `backends`"),
+        ("backends: [a, x]", "", "lists \"x\", which is not"),
+        ("backends: [a, a]", "", "each once"),
         ("backends: [a]}, {name: GLACIER", "", "duplicates"),
         ("backends: [a]", ", storage_class: SNOW", "SNOW is not defined"),
         (
