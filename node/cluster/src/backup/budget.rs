@@ -78,7 +78,8 @@ fn without_interim_files(spacings: &[(Arc<AttachedBackend>, u64)]) -> Vec<String
 /// The spacing of the interim files that a backend can afford in addition to the log. `None` unless its `own` spacing
 /// allows at least twice as many files as the log has.
 pub(super) fn interim_spacing(own: u64, of_log: u64) -> Option<u64> {
-    let (own, of_log) = (own.min(DAY_MS), of_log.min(DAY_MS));
+    let own = own.min(DAY_MS);
+    let of_log = of_log.min(DAY_MS);
     (of_log > 0 && 2 * own <= of_log).then(|| own * of_log / (of_log - own))
 }
 

@@ -63,8 +63,10 @@ pub(super) fn huge_bodies(plan: &Plan, report: &mut Report) -> Result<(), SuiteE
             };
             Ok(checked("transfer a long body", transfer.run()?)?.megabytes_per_second)
         };
-        let (mut ours, mut direct) = (Vec::new(), Vec::new());
-        let (nodes, provider) = (CpuClock::of(rig.nodes.pids()), CpuClock::of_this_process());
+        let mut ours = Vec::new();
+        let mut direct = Vec::new();
+        let nodes = CpuClock::of(rig.nodes.pids());
+        let provider = CpuClock::of_this_process();
         for _ in 0..plan.rounds {
             ours.push(rate(rig.leader()?)?);
             direct.push(rate(rig.direct(0))?);
