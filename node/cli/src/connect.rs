@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use api_admin::{AdminClient, CallError};
 use clap::Args;
-use node_cluster::admin_socket::connect;
+use node_cluster::admin_socket::{self, connect};
 use node_cluster::enrollment::{CONFIG_DIR, CONFIG_FILE};
 use node_config::tls::TlsError;
 use node_config::tls::expiry::{Ending, end_of_file};
@@ -91,7 +91,7 @@ pub enum ConnectError {
     #[error(transparent)]
     Config(#[from] Problems),
     /// No node is listening on the socket, or this user lacks permission.
-    #[error("cannot connect to the node with data directory {}: {source}{}", path.display(), local_advice(source))]
+    #[error("cannot connect to the node with data directory {}: {source}{}", path.display(), local_advice(path, source))]
     Local {
         /// Its data directory.
         path: PathBuf,
@@ -106,15 +106,23 @@ pub enum ConnectError {
     Context(String),
 }
 
-fn local_advice(error: &io::Error) -> &'static str {
-    match error.kind() {
+fn local_advice(path: &Path, error: &io::Error) -> String {
+    // `serve DIR`, `init` and `demo` keep a node's data directory one level below the folder that they are given.
+    let mut below = ["metadata", "node-1"].into_iter().map(|name| path.join(name));
+    if error.kind() == io::ErrorKind::NotFound
+        && let Some(found) = below.find(|folder| folder.join(admin_socket::NAME).exists())
+    {
+        return format!("; use --data-dir {}", found.display());
+    }
+    let advice = match error.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused => {
             "; no node is running there. Check the directory, and the service with `systemctl status holdfast`. \
              A process that only passes through has no admin socket"
         }
         io::ErrorKind::PermissionDenied => "; run this as root, or as the user of the service",
         _ => "",
-    }
+    };
+    advice.to_owned()
 }
 
 impl ConnectError {
@@ -314,6 +322,23 @@ async fn is_serving(client: &mut AdminClient) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_folder_above_a_node_gets_the_right_data_dir() {
+        for below in ["metadata", "node-1"] {
+            let folder = tempfile::tempdir().unwrap();
+            let data_dir = folder.path().join(below);
+            std::fs::create_dir(&data_dir).unwrap();
+            let error = ConnectError::Local {
+                path: folder.path().to_owned(),
+                source: io::ErrorKind::NotFound.into(),
+            };
+            assert!(!error.to_string().contains("--data-dir"), "{error}");
+            std::fs::write(data_dir.join(admin_socket::NAME), "").unwrap();
+            let advice = format!("use --data-dir {}", data_dir.display());
+            assert!(error.to_string().ends_with(&advice), "{error}");
+        }
+    }
 
     #[test]
     fn flags_override_the_saved_context() {
