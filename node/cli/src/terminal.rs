@@ -40,8 +40,12 @@ pub(crate) fn prose(text: String) -> String {
 /// Splits a line at its spaces. A command in backticks is one word, so that it can be copied after wrapping.
 pub(crate) fn words(line: &str) -> impl Iterator<Item = &str> {
     let mut is_quoted = false;
+    let mut backticks_left = line.matches('`').count();
     line.split(move |character: char| {
-        is_quoted ^= character == '`';
+        if character == '`' {
+            backticks_left -= 1;
+            is_quoted = !is_quoted && backticks_left > 0;
+        }
         character == ' ' && !is_quoted
     })
 }
@@ -76,6 +80,11 @@ mod tests {
         assert_eq!(wrap("  one two three", 9, "> "), ["  one two", "> three"]);
         assert_eq!(wrap("a overlong b", 4, ""), ["a", "overlong", "b"]);
         assert_eq!(wrap("a  b\n\nc", 4, ""), ["a  b", "", "c"]);
+    }
+
+    #[test]
+    fn an_unpaired_backtick_does_not_stop_wrapping() {
+        assert_eq!(wrap("`a b` it`s c d", 4, ""), ["`a b`", "it`s", "c d"]);
     }
 
     #[test]
