@@ -37,6 +37,8 @@ pub(super) const HINTS: &[(&str, &[&str], &str)] = &[
         &["logs"],
         "a node logs to standard error; under systemd, use `sudo journalctl -u holdfast`",
     ),
+    ("cluster", &["status"], "use `holdfast status`"),
+    ("disks", &["list"], "use `holdfast admin backends list`"),
     ("jobs", &["list"], "use `holdfast admin jobs`"),
     (
         "backups",
@@ -176,6 +178,8 @@ mod tests {
             ("admin access users add ann", "users create"),
             ("admin users add ann", "users create"),
             ("admin backends cost", "`holdfast admin backends usage`"),
+            ("admin cluster status", "`holdfast status`"),
+            ("admin backends disks list", "`holdfast admin backends list`"),
             ("admin jobs list", "`holdfast admin jobs`"),
             ("buckets list", "`holdfast admin buckets list`"),
             ("buckets show list", "`holdfast admin buckets show`"),
