@@ -309,9 +309,10 @@ impl From<RebuildError> for CommandError {
 
 pub(super) fn report(local: &NodeConfig, begun: &NewLife) {
     eprintln!(
-        "holdfast: started incarnation {} with {} as its only member; run `holdfast serve` next. Other nodes must \
-         rejoin: with the line from `holdfast admin cluster nodes invite --replace NAME` or, without cluster.settings_file, \
-         with their metadata moved aside, using `cluster.discovery`, or `cluster.join` and a new token",
+        "holdfast: started incarnation {} with {} as its only member; start the node next, with `systemctl start \
+         holdfast` or `holdfast serve`. Other nodes must rejoin: with the line from `holdfast admin cluster nodes invite \
+         --replace NAME` or, without cluster.settings_file, with their metadata moved aside, using `cluster.discovery`, \
+         or `cluster.join` and a new token",
         begun.incarnation.counter, local.name
     );
     eprintln!(

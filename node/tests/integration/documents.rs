@@ -320,7 +320,8 @@ async fn recovery_guide_yields_a_working_cluster() {
     );
     let said = run(recover);
     assert!(
-        said.contains("started incarnation 2 with node-1 as its only member"),
+        said.contains("started incarnation 2 with node-1 as its only member")
+            && said.contains("`systemctl start holdfast`"),
         "{said}"
     );
     serves();
