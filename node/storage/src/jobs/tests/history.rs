@@ -14,6 +14,7 @@ use raft_types::commands::{DeleteObjects, DeleteTarget};
 use raft_types::current::{Command, Outcome};
 use raft_types::history::{CreateSnapshot, DeleteSnapshot, HistoryChange, HistoryRecord, Schedule, Window};
 use raft_types::limits::CONFIRM_ROWS;
+use raft_types::records::ReplicaState;
 use tokio::sync::watch;
 
 use crate::jobs::JobTimes;
@@ -336,6 +337,24 @@ async fn a_write_waits_for_its_second_replica() {
     assert_eq!(world.blob(world.blobs_of("new")[0]).replicas.len(), 2);
     assert_eq!(world.get("new").await.unwrap(), body);
     world.finish().await;
+}
+
+#[tokio::test]
+async fn a_replica_that_is_refused_before_the_first_report_demands_space() {
+    let full = Fault::FailBefore(|| ErrorKind::Full);
+    let denied = Fault::FailBefore(|| ErrorKind::Denied);
+    for (fault, costs_history) in [(full, true), (denied, false)] {
+        let world = with_history(Options::two_copies(), 3).await;
+        world.backends[0].script.on(Operation::Put, When::First(1), fault);
+        world.put("new", &bytes(9, 5_000)).await.unwrap();
+        let replicas = world.blob(world.blobs_of("new")[0]).replicas;
+        let present = replicas.iter().filter(|one| one.state == ReplicaState::Present);
+        assert_eq!(present.count(), 1);
+
+        leave_free(&world, 0);
+        assert_eq!(step(&world).await.versions < 3, costs_history);
+        world.shutdown().await;
+    }
 }
 
 #[tokio::test]

@@ -123,6 +123,7 @@ impl ClientWrite<'_> {
         };
 
         // On nearly full backends, have the leader free space for the next writes.
+        let headroom = headroom.or_else(|| self.unforeseen_lack(&stored.0));
         if let Some(headroom) = headroom.filter(|_| self.length > 0) {
             self.demand_headroom(headroom, &stored.0, fence);
         }

@@ -80,7 +80,7 @@ const PLANNED_WITHIN: Duration = Duration::from_secs(3);
 /// A backend that seems to have space for more bodies than this was not filled by concurrent writes.
 const CONCURRENT_WRITES: u64 = 32;
 
-/// What a route lacked before its body was written.
+/// What a route lacked when its body was written.
 pub(super) struct MissingHeadroom {
     demand: SpaceDemand,
     /// The number of replicas that the body would get if every backend that is up had space.
@@ -91,11 +91,15 @@ pub(super) struct MissingHeadroom {
 impl MissingHeadroom {
     /// `None` if the write leaves enough headroom.
     pub(super) fn of(route: &WriteRoute, bucket: BucketId) -> Option<Self> {
-        Some(Self {
-            demand: route.lack_of_headroom(bucket, 1)?,
+        Some(Self::new(route, route.lack_of_headroom(bucket, 1)?))
+    }
+
+    fn new(route: &WriteRoute, demand: SpaceDemand) -> Self {
+        Self {
+            demand,
             possible_replicas: route.possible_replicas(),
             replica_bytes: route.stored_bytes(),
-        })
+        }
     }
 }
 
@@ -185,6 +189,17 @@ impl ClientWrite<'_> {
             body.discard().await.map_err(Error::Body)?;
         }
         self.space().route(refused).await.map(drop)
+    }
+
+    /// What `body` lacks if a backend has refused it as full although its route showed headroom. That happens before a
+    /// disk's first report, and if another program fills the disk. The leader measures the disk before it evicts.
+    pub(super) fn unforeseen_lack(&self, body: &WrittenBody) -> Option<MissingHeadroom> {
+        if !body.attempts.met_full_backend {
+            return None;
+        }
+        let route = self.space().draft().ok()?;
+        let demand = route.lack_beside(self.of.bucket, &holders(body))?;
+        Some(MissingHeadroom::new(&route, demand))
     }
 
     /// Demands headroom after `body` was written, and space for the replicas that it lacks, which repair will add.

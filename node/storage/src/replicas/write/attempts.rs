@@ -9,6 +9,7 @@ use raft_types::current::{Command, Outcome, Rejection};
 use tokio::time::timeout;
 
 use super::commit::commit_then;
+use super::destination::FailedReplica;
 use super::fanout::{FanOutResult, PATIENCE};
 use super::put_task::PutTask;
 use super::ticket::AttemptTicket;
@@ -21,6 +22,8 @@ pub struct BodyAttempts {
     /// The tickets of the finished attempts.
     tickets: Vec<AttemptTicket>,
     short: Vec<UnderReplicatedBlob>,
+    /// Whether a backend has refused one of the attempts because it is full.
+    pub(crate) met_full_backend: bool,
 }
 
 /// A blob that is under-replicated at commit.
@@ -44,6 +47,7 @@ impl BodyAttempts {
             blob.replicas.push(copy.replica);
             self.tickets.push(copy.ticket);
         }
+        self.met_full_backend |= failed.iter().any(FailedReplica::lacked_space);
         for ticket in failed.into_iter().filter_map(|copy| copy.ticket) {
             written.given_up.extend(ticket.attempt().cloned());
             self.tickets.push(ticket);
@@ -71,7 +75,7 @@ impl BodyAttempts {
     /// # Errors
     /// As [`commit`](super::commit::commit).
     pub(crate) async fn commit(self, metadata: &Metadata, command: Command) -> Result<Outcome, ExecuteError> {
-        let Self { tickets, short } = self;
+        let Self { tickets, short, .. } = self;
         let sequel = (!short.is_empty()).then(|| conclude(short, metadata.clone()).boxed());
         commit_then(metadata, command, tickets, sequel).await
     }

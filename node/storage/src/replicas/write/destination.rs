@@ -237,6 +237,11 @@ impl UnsentAttempt {
 }
 
 impl FailedReplica {
+    /// Whether the backend refused the put because it is full. A spent budget does not count.
+    pub(super) fn lacked_space(&self) -> bool {
+        matches!(self.cause.kind(), node_backend::ErrorKind::Full) && !self.cause.is_over_budget()
+    }
+
     /// Releases the quota claim of a put that was never sent. Must not be used for an attempt that a commit lists as
     /// running, because repair waits until such an attempt is discarded.
     pub(crate) fn withdraw_if_unsent(mut self) -> Self {

@@ -534,10 +534,7 @@ impl<'a> FanOut<'a> {
     /// The error for a write with too few attempts. Reports a failed put in preference to a refused attempt, because
     /// the client's retry of a put may succeed.
     fn write_error(&mut self, refusal: Option<BeginError>) -> WriteError {
-        let is_full = |cause: &node_backend::Error| {
-            matches!(cause.kind(), node_backend::ErrorKind::Full) && !cause.is_over_budget()
-        };
-        let are_all_full = self.finished.failed.iter().all(|failed| is_full(&failed.cause));
+        let are_all_full = self.finished.failed.iter().all(FailedReplica::lacked_space);
         match (self.finished.failed.pop(), refusal) {
             (Some(failed), _) if are_all_full && !self.route.has_untried(&self.holders) => {
                 WriteError::Full(failed.cause)

@@ -56,6 +56,11 @@ impl WriteRoute {
         })
     }
 
+    /// The demand for headroom, if only these backends have space.
+    pub(crate) fn lack_beside(&self, bucket: BucketId, holders: &[BackendId]) -> Option<SpaceDemand> {
+        self.demand(bucket, 0, &|one| holders.contains(&one.backend))
+    }
+
     /// Whether space on these backends would let the write succeed, or bring it closer to `write_copies`.
     pub(crate) fn gains_from(&self, freed: &[BackendId]) -> bool {
         let fits_now = |one: &Candidate| self.fits(one, self.stored_bytes());
