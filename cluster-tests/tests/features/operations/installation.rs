@@ -224,6 +224,12 @@ async fn three_machines_survive_the_loss_of_one_and_of_all_metadata() {
         .send(Method::DELETE, "/locked/key", &version, &[], "")
         .await
         .expect(403);
+    // A rejoined node serves metadata before it has attached a disk, but is not ready until then.
+    let health = format!("health http://{}/health/ready", machines[1].ports[0].address());
+    wait::until_true("the rejoined node to be ready", PATIENCE, || {
+        machines[1].command(&health).output().unwrap().status.success()
+    })
+    .await;
     s3[1].put("/bucket/again", "again").await.expect(200);
 }
 
