@@ -7,6 +7,7 @@ use super::history::History;
 use super::sim;
 use super::timed::{
     TIMED, seed_for_all_tasks, seed_for_init_layout, seed_for_pair, seed_for_providers, seed_for_rehearsals,
+    seed_for_two_small_disks,
 };
 use super::world::{OWNER, SECRET, World};
 
@@ -73,6 +74,12 @@ fn slow_extra_requests_keep_the_promises() {
     for step in steps.split(' ') {
         assert!(report.reached.contains(&format!("action {step}")), "{step}");
     }
+}
+
+#[test]
+fn slow_history_gives_way_to_a_refused_replica() {
+    let report = History::parse(seed_for_two_small_disks(), "fill_disk_between_reports").simulate();
+    assert!(report.reached.contains("replica refused between reports"));
 }
 
 #[test]

@@ -32,6 +32,8 @@ struct Disk {
     id: u64,
     folder: PathBuf,
     total: u64,
+    /// The bytes of another program's files.
+    foreign: u64,
     mode: Mode,
     /// The second of the last walk, and the bytes that it found.
     measured: Option<(u64, u64)>,
@@ -52,7 +54,7 @@ impl Disk {
             _ => allocated(&self.folder),
         };
         self.measured = Some((second, used));
-        self.total.saturating_sub(used)
+        self.total.saturating_sub(used + self.foreign)
     }
 
     fn access(&mut self, access: Access) -> Result<(), Errno> {
@@ -87,6 +89,7 @@ pub(super) fn register(folder: &Path, total: u64) {
             id: UNLIMITED.id + 1 + disks.len() as u64,
             folder: folder.canonicalize().unwrap(),
             total,
+            foreign: 0,
             mode: Mode::Working,
             measured: None,
         });
@@ -95,6 +98,19 @@ pub(super) fn register(folder: &Path, total: u64) {
 
 pub(super) fn set_mode(folder: &Path, mode: Mode) {
     with_disk(&folder.canonicalize().unwrap(), |disk| disk.mode = mode).unwrap();
+}
+
+/// Another program fills a small disk up to its reserve. Unlike with [`Mode::Full`], deleting replicas frees space.
+pub(super) fn fill_to_reserve(folder: &Path) {
+    with_disk(&folder.canonicalize().unwrap(), |disk| {
+        disk.measured = None;
+        disk.foreign += disk.free().saturating_sub(disk.total / 4);
+    })
+    .unwrap();
+}
+
+pub(super) fn remove_foreign_files(folder: &Path) {
+    with_disk(&folder.canonicalize().unwrap(), |disk| disk.foreign = 0).unwrap();
 }
 
 fn with_disk<T>(path: &Path, call: impl FnOnce(&mut Disk) -> T) -> Option<T> {

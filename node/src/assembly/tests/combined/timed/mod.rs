@@ -53,6 +53,7 @@ pub(super) const ACTIONS: &[Action] = actions! {
     2 churn::upload_parts,
     3 churn::lock_object,
     3 pressure::flood,
+    0 pressure::fill_disk_between_reports,
     3 pressure::read_hot_object,
     3 pressure::delete_at_cap,
     3 faults::kill_node,
@@ -222,6 +223,15 @@ pub(super) fn seed_for_all_tasks(nodes: usize) -> u64 {
             && !shape.is_tight
             && !shape.has_budget
             && !shape.has_second_site
+    };
+    (TIMED..2 * TIMED).find(fits).unwrap()
+}
+
+/// The first seed of a single node with two small disks.
+pub(super) fn seed_for_two_small_disks() -> u64 {
+    let fits = |seed: &u64| {
+        let shape = shape_of(*seed);
+        (shape.nodes, shape.disks, shape.providers) == (1, 2, 0) && shape.is_tight && !shape.has_second_site
     };
     (TIMED..2 * TIMED).find(fits).unwrap()
 }

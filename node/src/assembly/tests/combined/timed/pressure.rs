@@ -3,12 +3,12 @@
 use super::super::sim;
 use super::super::world::{DAY, World};
 use super::faults::{Fault, Impairment, can_write, end_faults, inject, sound_stores};
-use super::promises::{budgeted_egress, survivable};
-use super::requests::{admin, fail, read, retry, write, write_small};
+use super::promises::{budgeted_egress, read_everything, survivable};
+use super::requests::{PATIENCE, admin, fail, read, retry, write, write_small};
 use super::tasks::new_bucket;
 use super::time::{mark, pass, timestamp};
 use super::worlds::{BULK, EGRESS_BUDGET, SCRATCH};
-use super::{MIB, SECOND};
+use super::{MIB, SECOND, disks};
 
 fn write_large(world: &mut World, target: &str) {
     let body = node_storage::testing::bytes(world.rng.u64(..), MIB as usize);
@@ -51,6 +51,36 @@ pub(super) fn flood(world: &mut World) -> Option<()> {
             &format!("{preview:?}"),
         );
     }
+    Some(())
+}
+
+/// Another program fills one of two disks between their reports, so a write ends with one replica. Unprotected history
+/// must give way to the second replica within minutes.
+pub(super) fn fill_disk_between_reports(world: &mut World) -> Option<()> {
+    let shape = world.timed.shape;
+    (shape.is_tight && shape.disks == 2 && shape.providers == 0).then_some(())?;
+    let target = format!("/{BULK}/large");
+    for _ in 0..4 {
+        write_large(world, &target);
+    }
+    sim::sleep(SECOND * 90);
+
+    let folder = world.path(&world.timed.stores[0].name);
+    disks::fill_to_reserve(&folder);
+    let before = world.timed.stores[0].contents(world);
+    write_large(world, &target);
+    let is_new = |replica: &_| !before.contains(replica);
+    let has_new_replica = |world: &World| world.timed.stores[0].contents(world).iter().any(is_new);
+    if !has_new_replica(world) {
+        sim::reach("replica refused between reports");
+    }
+    if retry(world, PATIENCE, |world| has_new_replica(world).then_some(())).is_none() {
+        fail(world, 5, "history keeps a live object from its replica", &target);
+    }
+
+    disks::remove_foreign_files(&folder);
+    read_everything(world, 1);
+    write(world, &target, &[], None);
     Some(())
 }
 
