@@ -358,6 +358,49 @@ async fn a_replica_that_is_refused_before_the_first_report_demands_space() {
 }
 
 #[tokio::test]
+async fn a_refused_replica_demands_space_while_the_other_backend_is_nearly_full() {
+    let world = with_history(Options::two_copies(), 3).await;
+    let name = world.attached.policy().backends[1].name.clone();
+    let used = world.attached.candidates(&world.metadata.local()).unwrap()[1].used;
+    world.attached.quotas().adopt(0, [(name, used + 10_000)].into());
+    let full = Fault::FailBefore(|| ErrorKind::Full);
+    world.backends[0].script.on(Operation::Put, When::First(1), full);
+    world.put("new", &bytes(9, 5_000)).await.unwrap();
+
+    leave_free(&world, 0);
+    assert!(step(&world).await.versions < 3);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_refusal_costs_no_history_if_the_backend_has_space() {
+    let world = with_history(Options::two_copies(), 3).await;
+    let full = Fault::FailBefore(|| ErrorKind::Full);
+    world.backends[0].script.on(Operation::Put, When::First(1), full);
+    world.put("new", &bytes(9, 5_000)).await.unwrap();
+    assert!(!world.attached.demands.report().demands.is_empty());
+    assert_eq!(step(&world).await.versions, 3);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn only_the_blobs_that_lack_a_replica_demand_space() {
+    let options = Options {
+        blob_bytes: 200_000,
+        ..Options::two_copies()
+    };
+    let world = with_history(options, 0).await;
+    let full = Fault::FailBefore(|| ErrorKind::Full);
+    world.backends[0].script.on(Operation::Put, When::Nth(3), full);
+    world.put("new", &bytes(9, 600_000)).await.unwrap();
+
+    let demands = world.attached.demands.report().demands;
+    let demanded: u64 = demands.iter().map(|demand| demand.space.bytes).sum();
+    assert!((200_000..220_000).contains(&demanded), "{demands:?}");
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn space_on_a_backend_that_is_down_does_not_count() {
     let world = with_history(Options::two_copies(), 3).await;
     leave_free(&world, 0);

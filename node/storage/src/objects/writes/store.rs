@@ -122,8 +122,9 @@ impl ClientWrite<'_> {
             outcome => outcome?,
         };
 
-        // On nearly full backends, have the leader free space for the next writes.
-        let headroom = headroom.or_else(|| self.unforeseen_lack(&stored.0));
+        // On nearly full backends, have the leader free space for the next writes. A refusal takes precedence over the
+        // route's prediction, which may not name the backend that refused.
+        let headroom = self.unforeseen_lack(&stored.0).or(headroom);
         if let Some(headroom) = headroom.filter(|_| self.length > 0) {
             self.demand_headroom(headroom, &stored.0, fence);
         }

@@ -50,6 +50,7 @@ use api_s3::port::{Error, VerifiedBody};
 use node_backend::Taken;
 use raft_time::ExponentialBackoff;
 use raft_trace::timings::{Cause, wait_for};
+use raft_types::commands::NewBlob;
 use raft_types::records::StorageClass;
 use raft_types::{BackendId, BucketId, BucketName};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -191,14 +192,14 @@ impl ClientWrite<'_> {
         self.space().route(refused).await.map(drop)
     }
 
-    /// What `body` lacks if a backend has refused it as full although its route showed headroom. That happens before a
-    /// disk's first report, and if another program fills the disk. The leader measures the disk before it evicts.
+    /// What `body` lacks if a backend has refused it as full. The route cannot foresee that before a disk's first
+    /// report, or if another program fills the disk. The leader measures the disk before it evicts.
     pub(super) fn unforeseen_lack(&self, body: &WrittenBody) -> Option<MissingHeadroom> {
         if !body.attempts.met_full_backend {
             return None;
         }
         let route = self.space().draft().ok()?;
-        let demand = route.lack_beside(self.of.bucket, &holders(body))?;
+        let demand = route.lack_beside(self.of.bucket, &holders_of_last_blob(body))?;
         Some(MissingHeadroom::new(&route, demand))
     }
 
@@ -209,11 +210,16 @@ impl ClientWrite<'_> {
         let mut demand = headroom.demand;
         demands.record(demand.clone(), fence);
 
-        let holders = holders(body);
+        let holders = holders_of_last_blob(body);
         let missing = headroom.possible_replicas.saturating_sub(holders.len());
         demand.backends.retain(|id| !holders.contains(&BackendId(*id)));
         demand.missing = missing.min(demand.backends.len()) as u32;
-        demand.bytes = headroom.replica_bytes;
+
+        // If a backend has filled up during a long body, the earlier blobs need no more space.
+        let is_complete = |blob: &&NewBlob| holders_of(body, blob).len() >= headroom.possible_replicas;
+        let complete = body.written.blobs.iter().filter(is_complete);
+        let complete_bytes = complete.map(|blob| blob.size).sum();
+        demand.bytes = headroom.replica_bytes.saturating_sub(complete_bytes);
         if demand.missing > 0 {
             demands.record(demand, fence);
         }
@@ -411,17 +417,19 @@ impl WantedSpace<'_> {
     }
 }
 
-/// The backends that have the last blob of a body, or are still receiving it.
-fn holders(body: &WrittenBody) -> Vec<BackendId> {
-    let Some(last) = body.written.blobs.last() else {
-        return Vec::new();
-    };
+fn holders_of_last_blob(body: &WrittenBody) -> Vec<BackendId> {
+    let last = body.written.blobs.last();
+    last.map(|blob| holders_of(body, blob)).unwrap_or_default()
+}
+
+/// The backends that have a blob of `body`, or are still receiving it.
+fn holders_of(body: &WrittenBody, blob: &NewBlob) -> Vec<BackendId> {
     let running = body
         .written
         .running
         .iter()
-        .filter(|attempt| attempt.blob == last.blob);
-    let verified = last.replicas.iter().map(|replica| replica.backend);
+        .filter(|attempt| attempt.blob == blob.blob);
+    let verified = blob.replicas.iter().map(|replica| replica.backend);
     verified
         .chain(running.map(|attempt| attempt.address.backend))
         .collect()

@@ -237,9 +237,9 @@ impl UnsentAttempt {
 }
 
 impl FailedReplica {
-    /// Whether the backend refused the put because it is full. A spent budget does not count.
+    /// Whether the backend refused the put because it is full. A spent budget or a missing grant does not count.
     pub(super) fn lacked_space(&self) -> bool {
-        matches!(self.cause.kind(), node_backend::ErrorKind::Full) && !self.cause.is_over_budget()
+        matches!(self.cause.kind(), ErrorKind::Full) && self.cause.budget_refusal().is_none()
     }
 
     /// Releases the quota claim of a put that was never sent. Must not be used for an attempt that a commit lists as
@@ -276,5 +276,31 @@ impl VerifiedReplica {
             vec![ticket],
         )
         .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use node_backend::meter::Refusal;
+    use raft_types::BackendName;
+
+    use super::*;
+
+    #[test]
+    fn budget_refusals_are_no_lack_of_space() {
+        let name = Arc::new(BackendName::new("store").unwrap());
+        let full = || Error::new(ErrorKind::Full, Operation::Put, &name);
+        let failed = |cause| FailedReplica {
+            ticket: None,
+            cause,
+            is_unsent: true,
+        };
+        assert!(failed(full()).lacked_space());
+        for refusal in [
+            Refusal::Spent("requests".into()),
+            Refusal::NoGrant("no leader".into()),
+        ] {
+            assert!(!failed(full().with_source(refusal)).lacked_space());
+        }
     }
 }
