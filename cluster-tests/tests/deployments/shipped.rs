@@ -274,6 +274,8 @@ cluster:
   secret_file: {pki}/cluster.secret
   tls: {{ca_file: {pki}/ca.crt, cert_file: {pki}/node-{index}.crt, key_file: {pki}/node-{index}.key}}
 backends: [{{name: shared, path: {}, shared: true}}]
+# Reclaims a stopped node's session before the node counts as unresponsive.
+garbage: {{min_age: 0s, interval: 100ms}}
 users: [{{access_key: {ACCESS_KEY}, secret_key: {SECRET_KEY}, allowed_buckets: ['*']}}]",
         own.display(),
         machines.s3[index].address(),
@@ -310,7 +312,9 @@ async fn gateway_gets_no_vote_and_is_removed_when_it_stops() {
         tools::succeed(Command::new("kill").arg(node.id().to_string()));
         node.wait().unwrap();
     }
-    wait::until_true("the gateway's removal", PATIENCE, || !nodes().contains("node-2")).await;
+    // After a minute, the leader would remove it even without a clean shutdown.
+    let limit = Duration::from_secs(55);
+    wait::until_true("the gateway's removal", limit, || !nodes().contains("node-2")).await;
 
     fs::remove_dir_all(machines.own(2, "data")).unwrap();
     discover(&mut machines, 2, &shared, "gateway_prefix: node-2");

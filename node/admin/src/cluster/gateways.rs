@@ -90,11 +90,14 @@ impl AdminService {
         if record.leaving || may_vote || !disks.is_empty() || self.metadata.handle().is_diverged(node) {
             return Ok(false);
         }
-        let session = match record.session {
-            Some(session) => queries::session(&view, session).map_err(fault)?,
-            None => None,
+        let has_ended = match record.session {
+            Some(session) => match queries::session(&view, session).map_err(fault)? {
+                Some(row) => row.seal.is_some_and(|seal| seal.cause == SealCause::Ended),
+                // The row of a fenced session can be reclaimed before its node counts as unresponsive.
+                None => true,
+            },
+            None => false,
         };
-        let seal = session.and_then(|session| session.seal);
-        Ok(silence >= MAX_SILENCE || seal.is_some_and(|seal| seal.cause == SealCause::Ended))
+        Ok(has_ended || silence >= MAX_SILENCE)
     }
 }
