@@ -15,6 +15,8 @@ use super::time::pass;
 use super::worlds::PLAIN;
 use super::{MIB, SECOND, excuses, failpoints};
 
+const SLOW_BACKEND_DELAY: Duration = Duration::from_secs(3);
+
 /// The number is the index of a node or of a store.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Fault {
@@ -210,10 +212,18 @@ fn set_wires(world: &World, node: usize, cut: Option<Cut>) {
     }
 }
 
+/// Waits for the requests that a slow backend has delayed before the faults ended.
+pub(super) fn await_delayed_requests(world: &World) {
+    let calm_for = Duration::from_millis(sim::now().saturating_sub(world.timed.oracle.calm_since));
+    if let Some(time) = (SLOW_BACKEND_DELAY * 2).checked_sub(calm_for) {
+        sim::sleep(time);
+    }
+}
+
 fn set_backend(world: &World, store: usize, impairment: Option<Impairment>) {
     let store = &world.timed.stores[store];
     let delay = if impairment == Some(Impairment::Slow) {
-        SECOND * 3
+        SLOW_BACKEND_DELAY
     } else {
         Duration::ZERO
     };

@@ -2,7 +2,7 @@
 
 use super::super::sim;
 use super::super::world::{DAY, World};
-use super::faults::{Fault, Impairment, can_write, end_faults, inject, sound_stores};
+use super::faults::{Fault, Impairment, await_delayed_requests, can_write, end_faults, inject, sound_stores};
 use super::promises::{budgeted_egress, read_everything, survivable};
 use super::requests::{PATIENCE, admin, fail, read, retry, write, write_small};
 use super::tasks::new_bucket;
@@ -90,7 +90,8 @@ pub(super) fn read_hot_object(world: &mut World) -> Option<()> {
     end_faults(world);
     let target = format!("/{BULK}/large");
     write_large(world, &target);
-    // A backend that was slow ranks last for a while.
+    // A backend that was slow ranks last for a while. A request that spans the jump in time would renew that.
+    await_delayed_requests(world);
     pass(world, DAY / 24);
     retry(world, SECOND * 30, |world| survivable(world, "backend"))?;
     let before = budgeted_egress(world);
