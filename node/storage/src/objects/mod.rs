@@ -54,6 +54,7 @@ pub use transfers::copied_lock;
 pub(crate) use transfers::export;
 pub(crate) use transfers::external::Source;
 pub use transfers::external::{OriginalLocation, Stores};
+pub(crate) use transfers::lost_copies::is_lost;
 pub(crate) use transfers::store_backoff::with_backoff;
 pub(crate) use transfers::superseded;
 pub(crate) use transfers::take_over::TakenOver;

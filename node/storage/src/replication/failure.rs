@@ -5,6 +5,7 @@
 use crate::objects::export::CUSTOMER_KEY;
 
 pub(super) const DESTROYED_KEY: &str = "its named key is destroyed";
+pub(super) const LOST: &str = "its content is lost at this site; see `holdfast admin backends lost`";
 pub(super) const RENAMED: &str = "the destination may drop a leading or repeated slash, and replace another object; \
                                   rename the key, or filter it out";
 pub(super) const SUPERSEDED: &str = "the destination has a newer version, which this one would hide; delete this \
@@ -21,6 +22,8 @@ pub(super) const INVALID: &str = "not accepted";
 pub(crate) enum Failure {
     CustomerKey,
     DestroyedKey,
+    /// Its content cannot be read from the present replicas, unless repair salvages them or a disk returns.
+    Lost,
     Renamed,
     Superseded,
     Behind,
@@ -35,6 +38,7 @@ impl Failure {
         match stored {
             CUSTOMER_KEY => Self::CustomerKey,
             DESTROYED_KEY => Self::DestroyedKey,
+            LOST => Self::Lost,
             RENAMED => Self::Renamed,
             SUPERSEDED => Self::Superseded,
             BEHIND => Self::Behind,
@@ -51,7 +55,7 @@ pub fn is_retried(stored: &str) -> bool {
         Failure::CustomerKey | Failure::DestroyedKey | Failure::Renamed | Failure::Superseded => false,
         // The destination has the version, so every retry would add a duplicate.
         Failure::StoredWithoutId => false,
-        Failure::Behind | Failure::Invalid | Failure::Other => true,
+        Failure::Behind | Failure::Lost | Failure::Invalid | Failure::Other => true,
     }
 }
 
@@ -61,6 +65,7 @@ pub(super) fn may_overtake(stored: &str) -> bool {
         // It may never arrive, so waiting could block the key forever.
         Failure::CustomerKey
         | Failure::DestroyedKey
+        | Failure::Lost
         | Failure::Renamed
         | Failure::Superseded
         | Failure::Invalid => true,
@@ -85,6 +90,12 @@ mod tests {
                 true,
             ),
             ("its named key is destroyed", Failure::DestroyedKey, false, true),
+            (
+                "its content is lost at this site; see `holdfast admin backends lost`",
+                Failure::Lost,
+                true,
+                true,
+            ),
             (
                 "the destination may drop a leading or repeated slash, and replace another object; \
                  rename the key, or filter it out",

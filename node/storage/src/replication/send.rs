@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api_s3::documents::replication::ReplicationRule;
+use api_s3::port;
 use node_backend::plain::{NewVersion, Part};
 use raft_machine::{Fault, ReadTables, named_keys, queries, replication};
 use raft_types::current::Feature;
@@ -15,12 +16,12 @@ use raft_types::replication::{
 use raft_types::{BucketId, ObjectKey, Record, VersionId, reserved};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::failure::{DESTROYED_KEY, UNVERSIONED_KEY};
+use super::failure::{DESTROYED_KEY, LOST, UNVERSIONED_KEY};
 use super::plain::is_folder;
 use super::{Error, Link, Scope};
 use crate::keys::named::{self, NamedKeyError};
 use crate::metadata::RequestView;
-use crate::objects::{export, state_fault};
+use crate::objects::{RewriteError, export, is_lost, state_fault};
 
 /// Limits concurrent uploads, and so their memory. Small objects never wait for large ones.
 #[derive(Debug)]
@@ -213,7 +214,16 @@ impl Link {
             self.gateway
                 .export_version(item.view.clone(), source, store, version, throttle, guard)
         };
-        let id = Box::pin(self.gateway.parts.backends.pace().run(upload)).await?;
+        let id = match Box::pin(self.gateway.parts.backends.pace().run(upload)).await {
+            // Lost content reads like an outage, for which the key's later versions would wait. The metadata is asked
+            // only after a failed read, because a suspect replica may still be readable.
+            Err(RewriteError::Failed(port::Error::Unavailable { .. } | port::Error::Internal))
+                if is_lost(item.view.tables(), object)? =>
+            {
+                return Err(Error::new(Scope::Version, LOST));
+            }
+            uploaded => uploaded?,
+        };
         if let Some(id) = id.filter(|id| id.len() <= MAX_TEXT && (self.peer.is_some() || id != "null")) {
             return Ok(id);
         }

@@ -452,6 +452,12 @@ fn with_standby_lifecycle_waits_for_a_cut_link() {
 }
 
 #[test]
+fn with_standby_a_lost_version_holds_up_no_later_one() {
+    let steps = "cut_link:42327 put:18517 empty_backend:14990 put_with_kms:34657 check_standby";
+    History::parse(89_137_076_539_207, steps).check_reaching(&[Event::Replicated]);
+}
+
+#[test]
 fn with_standby_recoveries_leave_nothing_unsent() {
     for recovery in [
         "restore_earlier",

@@ -1,8 +1,50 @@
 //! A bad or large version holds up no other.
 
 use node_backend::plain::Part;
+use raft_types::commands::MarkSuspect;
+use raft_types::current::Command;
 
 use super::Source;
+
+/// Marks every replica of the key's current version as suspect, and returns their keys on the backends.
+async fn mark_suspect(source: &Source, key: &str) -> Vec<String> {
+    let blob = source.world.blobs_of(key)[0];
+    let mut files = Vec::new();
+    for replica in source.world.blob(blob).replicas {
+        let address = replica.address();
+        let command = Command::MarkSuspect(MarkSuspect { blob, address });
+        source.execute(command).await;
+        files.push(source.world.key_of_replica(blob, &replica));
+    }
+    files
+}
+
+#[tokio::test]
+async fn lost_version_holds_up_no_later_one() {
+    let source = Source::new().await;
+    source.write("a", &[1]).await;
+    for file in mark_suspect(&source, "a").await {
+        let mut backends = source.world.backends.iter();
+        assert!(backends.any(|backend| backend.memory.lose(&file)));
+    }
+    source.write("a", &[2]).await;
+    let job = source.start();
+    source.until_backlog((1, 1)).await;
+    job.stop().await;
+    assert_eq!(source.there.sizes("a"), [2]);
+    source.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn suspect_version_is_sent_if_it_can_be_read() {
+    let source = Source::new().await;
+    source.write("a", &[1]).await;
+    mark_suspect(&source, "a").await;
+    source.write("a", &[2]).await;
+    source.step().await;
+    assert_eq!(source.there.sizes("a"), [1, 2]);
+    source.world.shutdown().await;
+}
 
 #[tokio::test]
 async fn slow_large_uploads_leave_lanes_to_small_ones() {
