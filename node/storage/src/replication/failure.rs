@@ -10,6 +10,8 @@ pub(super) const RENAMED: &str = "the destination may drop a leading or repeated
                                   rename the key, or filter it out";
 pub(super) const SUPERSEDED: &str = "the destination has a newer version, which this one would hide; delete this \
                                      version, after copying it onto its key if it should be current";
+pub(super) const HIDDEN: &str = "it would undo a later delete, whose marker the destination lacks; delete this \
+                                 version, or run `holdfast admin buckets replication verify BUCKET --repair`";
 pub(super) const BEHIND: &str = "it waits for an older version of its key, which has failed";
 /// A remedy follows, except in rows of 0.4.0.
 pub(super) const UNVERSIONED_KEY: &str =
@@ -26,6 +28,8 @@ pub(crate) enum Failure {
     Lost,
     Renamed,
     Superseded,
+    /// A later delete marker has passed it without being stored. It is retried, because the marker may be removed.
+    Hidden,
     Behind,
     StoredWithoutId,
     /// The destination would refuse the same request again.
@@ -41,6 +45,7 @@ impl Failure {
             LOST => Self::Lost,
             RENAMED => Self::Renamed,
             SUPERSEDED => Self::Superseded,
+            HIDDEN => Self::Hidden,
             BEHIND => Self::Behind,
             _ if stored.starts_with(UNVERSIONED_KEY) => Self::StoredWithoutId,
             _ if stored.starts_with(INVALID) => Self::Invalid,
@@ -55,7 +60,7 @@ pub fn is_retried(stored: &str) -> bool {
         Failure::CustomerKey | Failure::DestroyedKey | Failure::Renamed | Failure::Superseded => false,
         // The destination has the version, so every retry would add a duplicate.
         Failure::StoredWithoutId => false,
-        Failure::Behind | Failure::Lost | Failure::Invalid | Failure::Other => true,
+        Failure::Behind | Failure::Hidden | Failure::Lost | Failure::Invalid | Failure::Other => true,
     }
 }
 
@@ -68,6 +73,7 @@ pub(super) fn may_overtake(stored: &str) -> bool {
         | Failure::Lost
         | Failure::Renamed
         | Failure::Superseded
+        | Failure::Hidden
         | Failure::Invalid => true,
         // A later version would overwrite it.
         Failure::StoredWithoutId => false,
@@ -93,6 +99,13 @@ mod tests {
             (
                 "its content is lost at this site; see `holdfast admin backends lost`",
                 Failure::Lost,
+                true,
+                true,
+            ),
+            (
+                "it would undo a later delete, whose marker the destination lacks; delete this version, \
+                 or run `holdfast admin buckets replication verify BUCKET --repair`",
+                Failure::Hidden,
                 true,
                 true,
             ),

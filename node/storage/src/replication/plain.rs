@@ -11,9 +11,9 @@ use raft_machine::queries::{self, VersionListEntry, VersionStart, VersionsQuery}
 use raft_machine::{Fault, ReadTables, replication};
 use raft_types::records::{ObjectRecord, VersionEntry};
 use raft_types::replication::{MAX_AHEAD, MAX_TEXT, Progress};
-use raft_types::{BackendName, BucketId, MillisUtc, ObjectKey, VersionId, reserved};
+use raft_types::{BackendName, MillisUtc, ObjectKey, VersionId, reserved};
 
-use super::failure::{BEHIND, RENAMED, SUPERSEDED, may_overtake};
+use super::failure::{BEHIND, HIDDEN, RENAMED, SUPERSEDED, may_overtake};
 use super::listing::RemoteVersion;
 use super::send::{OutgoingVersion, new_version};
 use super::{Error, Link, Scope};
@@ -100,12 +100,12 @@ impl Link {
 
     /// Fails unless the version belongs on top at the destination. Returns its id if an earlier try has put it there.
     async fn check_top(&self, item: &OutgoingVersion) -> Result<Option<String>, Error> {
-        let bucket = self.bucket;
         let version = item.entry.version();
         let mut previous = item.follows.clone();
         if previous.is_none() {
+            let link = self.clone();
             let found = item.view.query_on_disk(item.key.clone(), move |view, key| {
-                predecessor(view.tables(), bucket, key, version).map_err(state_fault)
+                predecessor(&link, view.tables(), key, version).map_err(state_fault)
             });
             previous = found
                 .await?
@@ -212,11 +212,12 @@ pub(super) fn retention_change(
 
 /// The remote id of the key's newest sent version, or why `version` must not follow it.
 fn predecessor(
+    link: &Link,
     tables: &impl ReadTables,
-    bucket: BucketId,
     key: &ObjectKey,
     version: VersionId,
 ) -> Result<Result<Option<String>, &'static str>, Fault> {
+    let bucket = link.bucket;
     let prefix = Bytes::copy_from_slice(key.as_bytes());
     let mut query = VersionsQuery {
         bucket,
@@ -244,6 +245,15 @@ fn predecessor(
                 && !row.failure.as_deref().is_some_and(may_overtake)
             {
                 return Ok(Err(BEHIND));
+            }
+            // A store may add no marker to a key that it lacks, so a marker can be sent and have no remote id. An older
+            // version that followed it would make the deleted object readable there.
+            if other.version() > version
+                && matches!(other, VersionEntry::DeleteMarker(_))
+                && link.rule_for(key, &other, false).is_some()
+                && replication::pending_version(tables, bucket, other.version())?.is_none()
+            {
+                return Ok(Err(HIDDEN));
             }
         }
         let Some(next) = page.next else {

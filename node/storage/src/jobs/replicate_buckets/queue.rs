@@ -215,9 +215,16 @@ impl SendQueue {
 
     /// `added` is the remote id, if the task has added a version to the destination.
     pub(super) fn finish(&mut self, task: PendingVersion, progress: &Progress, added: Option<String>) {
+        let is_lost = |reason: &str| Failure::decode(reason) == Failure::Lost;
+        let was_lost = task.failure.as_deref().is_some_and(is_lost);
         match (progress, task.failure.is_some()) {
-            // This costs no request, and says nothing about the destination.
-            (Progress::Failed(reason), _) if Failure::decode(reason) == Failure::Behind => {}
+            // These cost no request, and say nothing about the destination.
+            (Progress::Failed(reason), _)
+                if matches!(Failure::decode(reason), Failure::Behind | Failure::Hidden) => {}
+            // The key's later versions may pass now, and the rows that failed with this one are probably lost too.
+            (Progress::Failed(reason), true) if is_lost(reason) && !was_lost => self.retries.widen(),
+            // A loss is likely to last, so it does not go first among the retries.
+            (Progress::Failed(reason), false) if is_lost(reason) => {}
             (Progress::Failed(_), true) => self.retries.fail(raft_time::monotonic()),
             (Progress::Failed(_), false) => self.retries.latest = Some(task.version),
             (Progress::Sent(_) | Progress::Outdated(_), true) => self.retries.succeed(),

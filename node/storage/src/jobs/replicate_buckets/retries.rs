@@ -1,4 +1,4 @@
-//! When a bucket's failed versions are retried: one at growing intervals, and all of them after a success.
+//! When a bucket's failed versions are retried: one at growing intervals, and all after a success or a new loss.
 
 use std::time::{Duration, Instant};
 
@@ -59,6 +59,16 @@ impl RetrySchedule {
             *self = Self::default();
         } else {
             self.wraps = true;
+        }
+    }
+
+    /// Turns the retry of one version into one pass over all. The backoff keeps growing, because nothing has succeeded.
+    pub(super) fn widen(&mut self) {
+        if self.breadth == RetryScope::One {
+            *self = Self {
+                delay: self.delay,
+                ..Self::default()
+            };
         }
     }
 
