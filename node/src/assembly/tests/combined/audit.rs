@@ -19,6 +19,7 @@ pub(super) fn check_when_quiet(world: &mut World) {
     heal(world);
     world.allow_class_moves();
     world.end_quarantines();
+    world.node().await_compared_histories();
     check_stored_data(world);
     if delete_snapshot(world).is_some() {
         while delete_snapshot(world).is_some() {}

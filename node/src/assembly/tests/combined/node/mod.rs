@@ -259,6 +259,17 @@ impl Node {
         }
     }
 
+    /// Waits until the leader has compared its history with every peer's since the last boot. No sweep deletes anything
+    /// before that. The comparison runs on a timer, which a step of the test's clock does not fire.
+    pub(super) fn await_compared_histories(&self) {
+        let is_compared = |member: &Member| {
+            let metadata = &member.running.metadata;
+            metadata.leads() && metadata.handle().unconfirmed_node().is_none()
+        };
+        sim::wait(PATIENCE, POLL, || self.members().any(is_compared).then_some(()))
+            .expect("the leader confirms the history of its peers");
+    }
+
     /// Those that are up.
     fn members(&self) -> impl Iterator<Item = &Member> {
         self.slots.iter().filter_map(Slot::member)
