@@ -26,7 +26,10 @@ pub(crate) async fn until_problem(node: &Node, text: &str) -> String {
 
 /// A node that has probed its backends and stored `/bucket/first`.
 pub(crate) async fn node_with_one_object(stores: &[&Store], settings: &str) -> Cluster {
-    let cluster = Cluster::start_over(1, stores, settings).await;
+    with_one_object(Cluster::start_over(1, stores, settings).await, stores).await
+}
+
+async fn with_one_object(cluster: Cluster, stores: &[&Store]) -> Cluster {
     wait::until("usable backends", TIMEOUT, || async {
         let usable = cluster.node(0).metric("s3o_backend_usable").await;
         (usable == Some(stores.len() as f64))
@@ -41,7 +44,13 @@ pub(crate) async fn node_with_one_object(stores: &[&Store], settings: &str) -> C
 
 /// Writes 100 objects while every 20th PUT fails at each store. Each must be on all stores when it is acknowledged.
 async fn assert_failed_puts_are_retried(stores: &[&Store], settings: &str) {
-    let cluster = node_with_one_object(stores, settings).await;
+    let mut cluster = Cluster::prepare_over(1, stores, settings).await;
+    // A hedge of a slow PUT would leave a second attempt for a moment, and count as a retry.
+    cluster
+        .node(0)
+        .configure("server:\n", "server:\n  extra_requests: false\n");
+    cluster.run_all().await;
+    let cluster = with_one_object(cluster, stores).await;
     // Otherwise repair could add a missing replica before it is counted.
     cluster.node(0).admin(&["jobs", "pause", "repair"]).await.unwrap();
     let puts = || stores[0].double().usage().requests["PUT"];
