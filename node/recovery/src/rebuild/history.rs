@@ -11,8 +11,11 @@ use raft_types::{BucketId, BucketName, ETag, MillisUtc, ObjectKey, VersionId};
 
 use super::backup::{Backup, blobs_of, have_replicas, is_readable};
 use super::draft::Draft;
+use super::named_keys::has_destroyed_key;
 use super::scan::Scan;
 use super::{RebuildError, Remains};
+
+pub(super) const DESTROYED_KEY: &str = "its named key is destroyed; cannot undelete version";
 
 /// Cuts each history after the last version whose bytes were collected since the backup. Snapshots keep their versions.
 /// Returns a message for each bucket that it has changed.
@@ -138,6 +141,8 @@ pub(super) fn undelete_later_writes(
             (FindingKind::Skipped, "--skip names version")
         } else if !matches!(found, Lookup::Nothing) {
             (FindingKind::Superseded, "a later write replaced version")
+        } else if has_destroyed_key(&view, &view, &row.object)? {
+            (FindingKind::Missing, DESTROYED_KEY)
         } else if is_readable(&view, &row.object, |_| true)? {
             let step = Undelete::Removed(bucket, row.key.clone(), row.object.version);
             draft.apply(RecoveryStep::Undelete(Box::new(step)), "a removed version")?;

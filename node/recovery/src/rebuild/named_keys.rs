@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use node_crypto::keys::KeyringContents;
 use node_storage::keys::{WrappedBucketKey, named_keys_of};
+use raft::View;
 use raft_machine::apply::{RecoveryStep, Undelete};
 use raft_machine::{history, named_keys, queries};
 use raft_types::BucketId;
@@ -20,6 +21,18 @@ use super::history::note_bucket;
 pub(crate) fn of_keyring(keyring: &KeyringContents) -> Result<Vec<(KeyName, NamedKeyRecord)>, RebuildError> {
     named_keys_of(keyring)
         .ok_or_else(|| RebuildError::Keys("the keyring has a named key of a later release".to_owned()))
+}
+
+/// Whether `now` has destroyed the named key that protects `object`, a version of the state `source`.
+pub(super) fn has_destroyed_key(
+    now: &View,
+    source: &View,
+    object: &records::ObjectRecord,
+) -> Result<bool, RebuildError> {
+    let Some(name) = named_keys::of_object(source, object)? else {
+        return Ok(false);
+    };
+    Ok(named_keys::get(now, &name)?.is_some_and(|key| key.state == Destroyed))
 }
 
 /// Repeats later restrictions and cancellations, and describes them. A recovery destroys nothing, so a key that was

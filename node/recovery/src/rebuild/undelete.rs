@@ -21,6 +21,7 @@ use super::backup::{Backup, have_replicas, is_readable, later_replicas, later_sh
 use super::buckets::name_aside;
 use super::catalog::Catalog;
 use super::draft::Draft;
+use super::named_keys::has_destroyed_key;
 use super::scan::Scan;
 use super::{RebuildError, history, keys_of, shards};
 
@@ -263,6 +264,10 @@ impl Walk<'_> {
                     continue;
                 }
             };
+            if has_destroyed_key(&self.draft.view(), &self.earlier.view, object)? {
+                self.note(FindingKind::Missing, &key, &entry, history::DESTROYED_KEY)?;
+                continue;
+            }
             let row = if history::has_readable(&self.draft.view(), self.bucket, &key, object.version)? {
                 Undelete::Removed(self.bucket, key.clone(), object.version)
             } else if let Some(content) = self.content_rows(&key, object)? {

@@ -122,6 +122,11 @@ fn keys_survive_rotation_and_recovery() {
 }
 
 #[test]
+fn with_history_undelete_skips_destroyed_keys() {
+    History::parse(88_037_579_347_586, "shred:15304 undelete:54093 drill:46439").check();
+}
+
+#[test]
 fn with_history_named_seeds() {
     for seed in [1, CLASSES + 2] {
         History::generate(NAMED + PAST + seed).check();
