@@ -10,11 +10,13 @@ use super::super::audit::check_invariants;
 use super::super::node::SIMULATED_MIB;
 use super::super::sim;
 use super::super::world::{DAY, World};
+use super::MIB;
 use super::faults::{Fault, Impairment, end_faults, inject};
+use super::promises::budgeted_egress;
 use super::provider::Provider;
 use super::providers_only::{SETTLING_TIME, lose_machines, start};
 use super::requests::{PATIENCE, Pending, any_node, fail, read, retry, write, write_small};
-use super::worlds::{SCRATCH, blob_of};
+use super::worlds::{EGRESS_BUDGET, SCRATCH, blob_of};
 
 /// Long enough to be cut into four blobs.
 const LARGE: usize = 26 * SIMULATED_MIB as usize + 1000;
@@ -24,6 +26,9 @@ const STEP: usize = 30_000;
 /// Writes and reads a large object while a provider is flaky. A sequential reader must see the overwrite that
 /// happens between two of its ranges.
 pub(super) fn transfer_in_parallel(world: &mut World) -> Option<()> {
+    // The flaky provider may miss a write. The one with a budget must then afford all of these reads.
+    let downloads = 3 * LARGE as u64;
+    (budgeted_egress(world) + downloads < EGRESS_BUDGET - 2 * MIB).then_some(())?;
     let store = pick_provider(world)?;
     end_faults(world);
     let percent = world.rng.choice([5, 20])?;
