@@ -203,9 +203,8 @@ impl World {
             let Some((_, _, written)) = self.puts.iter().find(is_source) else {
                 continue;
             };
-            let newer = previous
-                .as_ref()
-                .filter(|(other, _)| (&other.bucket, &other.key) == (&name.bucket, &name.key));
+            let newer =
+                previous.filter(|(other, _)| (&other.bucket, &other.key) == (&name.bucket, &name.key));
             let from = newer.map_or(0, |(_, position)| position + 1);
             let is_it = |found: &Version| {
                 let is_inferred = self.may_infer_class(found);
@@ -229,12 +228,7 @@ impl World {
                     seen.siblings(&name)
                 )
             });
-            // A late replica's footer has no log position, so older versions may come back above it.
-            // That is tolerated only for a noncurrent one.
-            let is_current = self.model.siblings(&name)[0].id == name.id;
-            if is_current || !self.late_replicas.contains(&name) {
-                previous = Some((name, from + position));
-            }
+            previous = Some((name, from + position));
         }
         for (name, version) in seen.versions() {
             assert!(

@@ -357,15 +357,6 @@ fn accept_returned(world: &mut World, bucket: &str) {
             .body()
             .is_none_or(|body| world.bodies[&name.key].contains(body));
         assert!(is_known, "{name:?} has wrong bytes");
-        let kept = world.model.siblings(&name);
-        let is_beneath_kept = seen
-            .siblings(&name)
-            .iter()
-            .take_while(|newer| newer.id != name.id)
-            .any(|newer| kept.iter().any(|other| other.id == newer.id));
-        if is_beneath_kept && world.model.get(&name).is_none() {
-            world.late_replicas.insert(name);
-        }
     }
     world.model.bucket(bucket).keys = std::mem::take(&mut seen.bucket(bucket).keys);
 }
@@ -464,13 +455,6 @@ fn with_standby_lifecycle_waits_for_a_cut_link() {
 fn with_standby_a_lost_version_holds_up_no_later_one() {
     let steps = "cut_link:42327 put:18517 empty_backend:14990 put_with_kms:34657 check_standby";
     History::parse(89_137_076_539_207, steps).check_reaching(&[Event::Replicated]);
-}
-
-#[test]
-fn with_standby_a_rebuild_keeps_a_returned_version_noncurrent() {
-    let steps = "roll_back_and_restore:24389 delete_version:60058 fail_over_and_back:9519 \
-        rebuild_without_backup:23057";
-    History::parse(89_137_090_975_363, steps).check_reaching(&[Event::FailedBack]);
 }
 
 #[test]

@@ -65,8 +65,6 @@ pub(super) struct World {
     pub(super) backup_file: Option<Moment>,
     /// What each PUT has stored, with its time.
     pub(super) puts: Vec<(u64, Name, Object)>,
-    /// Versions that the standby has returned beneath a newer one.
-    pub(super) late_replicas: BTreeSet<Name>,
     /// Every body that was ever written under each key.
     pub(super) bodies: BTreeMap<String, BTreeSet<String>>,
     /// Every body that was ever in the cold class.
@@ -118,7 +116,6 @@ impl World {
             past_cut: 0,
             backup_file: None,
             puts: Vec::new(),
-            late_replicas: BTreeSet::new(),
             bodies: BTreeMap::new(),
             cold_bodies: BTreeSet::new(),
 
