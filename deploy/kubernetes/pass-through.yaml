@@ -102,7 +102,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: holdfast
-          image: "holdfast:0.7.0"
+          image: "holdfast:0.8.0"
           imagePullPolicy: IfNotPresent
           args:
             - serve
