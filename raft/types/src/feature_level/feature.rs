@@ -144,4 +144,12 @@ features! {
     SiteWindows since 9: "a promoted site gets its own history windows back",
     /// Log files name the entry before their first, and snapshots their last entry.
     LinkedBackups since 10: "backup files name their predecessor, so that no restore mixes two histories",
+    /// Unset keys of history, backups and scrubbing mean on, and the settings store every given value of them.
+    DefaultProtection since 11: "history, metadata backups and scrubbing are on unless the settings turn them off",
+    /// A write needs free capacity for all of its replicas, unless `write_copies_strict` is given as false.
+    FullBackends since 11: "a write is refused if a full backend would leave it with fewer replicas",
+    /// Sweeps record the finished replicas without a row that they keep, and those count against the quota.
+    KeptReplicas since 11: "replicas that the sweep keeps are counted against the quota",
+    /// The leader drops undelivered events, instead of the state machine at a fixed size.
+    EventBacklog since 11: "undelivered events are kept up to a configurable limit, by default 1 GiB",
 }

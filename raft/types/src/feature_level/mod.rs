@@ -42,7 +42,7 @@ impl FeatureLevel {
     /// The oldest level that this release supports.
     pub const OLDEST: Self = Self(1);
     /// The newest level that this release supports. New clusters start at this level.
-    pub const NEWEST: Self = Self(10);
+    pub const NEWEST: Self = Self(11);
     /// The level of clusters whose first log entry specifies none.
     pub const UNNAMED: Self = Self(2);
 
