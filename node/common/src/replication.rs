@@ -26,7 +26,7 @@ impl Default for ReplicationSettings {
         Self {
             factor: 1,
             write_copies: 1,
-            shortage: Shortage::Recorded,
+            shortage: Shortage::Unset,
             worker_interval: Duration::from_secs(5 * 60),
             batch_size: 50,
             concurrency: 5,
@@ -38,6 +38,8 @@ impl Default for ReplicationSettings {
 /// What becomes of a write when fewer backends are usable than `write_copies`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortage {
+    /// `write_copies_strict` is not given.
+    Unset,
     /// It is acknowledged with those that there are, and repaired later.
     Recorded,
     /// It fails.

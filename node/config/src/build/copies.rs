@@ -9,11 +9,12 @@ pub(super) fn replication(root: &RootKeys, findings: &mut Diagnostics) -> Replic
     let section = &root.replication;
     let factor = section.factor.checked().copied().unwrap_or(1);
     let write_copies = section.write_copies.unwrap_or(factor.min(2));
+    let shortage = section.shortage.unwrap_or(Shortage::Unset);
     // A file without any is told so already.
     let backends = root.backends.len().max(1);
     if write_copies > factor {
         findings.problem(section.write_copies.path(), "must not exceed replication.factor");
-    } else if *section.shortage == Shortage::Refused && write_copies as usize > backends {
+    } else if shortage == Shortage::Refused && write_copies as usize > backends {
         findings.problem(
             section.shortage.path(),
             "would reject every write: there are fewer backends than write_copies",
@@ -27,7 +28,7 @@ pub(super) fn replication(root: &RootKeys, findings: &mut Diagnostics) -> Replic
     ReplicationSettings {
         factor: *section.factor,
         write_copies,
-        shortage: *section.shortage,
+        shortage,
         worker_interval: *section.worker_interval,
         batch_size: *section.batch_size,
         concurrency: *section.concurrency,

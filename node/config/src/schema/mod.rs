@@ -73,6 +73,8 @@ pub(crate) struct Key {
     pub(crate) form: Form,
     /// Default value, in configuration syntax.
     pub(crate) default: Option<&'static str>,
+    /// The default of earlier releases, which neither store nor fingerprint this value. It now differs from unset.
+    pub(crate) former_default: Option<&'static str>,
     /// Whether it may be left out.
     pub(crate) presence: Presence,
     /// Node-local or cluster-wide.
@@ -229,6 +231,7 @@ const fn key(form: Form) -> Key {
         aliases: &[],
         form,
         default: None,
+        former_default: None,
         presence: Presence::Optional,
         scope: Scope::Cluster,
         change: Change::Restart,
@@ -275,6 +278,11 @@ impl Key {
 
     const fn default(mut self, text: &'static str) -> Self {
         self.default = Some(text);
+        self
+    }
+
+    const fn former_default(mut self, text: &'static str) -> Self {
+        self.former_default = Some(text);
         self
     }
 

@@ -86,7 +86,6 @@ encryption:
   chunk_size: 64KiB
 replication:
   factor: 1
-  write_copies_strict: false
   worker_interval: 5m
   batch_size: 50
   concurrency: 5

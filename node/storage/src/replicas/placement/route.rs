@@ -99,7 +99,7 @@ fn with_factor(mut replication: ReplicationSettings, factor: Option<u32>) -> Rep
 /// The fewest replicas with which a write is acknowledged.
 fn fewest(replication: &ReplicationSettings) -> usize {
     match replication.shortage {
-        Shortage::Recorded => 1,
+        Shortage::Unset | Shortage::Recorded => 1,
         Shortage::Refused => replication.factor.min(replication.write_copies) as usize,
     }
 }
