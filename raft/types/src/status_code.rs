@@ -462,6 +462,9 @@ catalogue! {
     BackendRemoved = "backend-removed", Note, after 0,
         "A removed backend is still in the settings, and gets no data."
         => "Delete it from the settings, or use it again with `holdfast admin backends attach NAME`.";
+    ReplicasKept = "replicas-kept", Note, after 0,
+        "A backend has finished replicas that no metadata refers to: from failed writes, or from before a rollback."
+        => "After a rollback, recover them with `holdfast rebuild --no-backup`. Otherwise, `holdfast admin jobs run sweep` deletes them.";
     KeyDestructionPending = "key-destruction-pending", Note, after 0,
         "A named key is scheduled for destruction."
         => "`holdfast admin keys named cancel NAME` keeps it.";

@@ -148,7 +148,7 @@ features! {
     DefaultProtection since 11: "history, metadata backups and scrubbing are on unless the settings turn them off",
     /// A write needs free capacity for all of its replicas, unless `write_copies_strict` is given as false.
     FullBackends since 11: "a write is refused if a full backend would leave it with fewer replicas",
-    /// Sweeps record the finished replicas without a row that they keep, and those count against the quota.
+    /// Every node deducts from a backend's quota the finished replicas without a row that sweeps have kept.
     KeptReplicas since 11: "replicas that the sweep keeps are counted against the quota",
     /// The leader drops undelivered events, instead of the state machine at a fixed size.
     EventBacklog since 11: "undelivered events are kept up to a configurable limit, by default 1 GiB",

@@ -47,6 +47,8 @@ pub enum JobRow<'a> {
     Completeness(BucketId),
     /// The requests to check a directory for lost replicas, and the progress of the check.
     Recheck(BackendId),
+    /// The finished replicas without a row that sweeps have kept on a backend.
+    KeptReplicas(BackendId),
     /// What the named work has spent of a backend's budgets this month.
     Spending(&'a str, BackendId),
     /// The committed value of a backend's marker.
@@ -96,6 +98,7 @@ impl<'a> JobRow<'a> {
             Self::RemovalOrder(bucket) => format!("removal-order/{bucket}"),
             Self::Completeness(bucket) => format!("completeness/{bucket}"),
             Self::Recheck(backend) => format!("recheck/{backend}"),
+            Self::KeptReplicas(backend) => format!("kept-replicas/{backend}"),
             Self::Spending(work, backend) => format!("{work}-spending/{backend}"),
             Self::Marker(backend) => format!("marker-{backend}"),
             Self::MarkerConflict => "marker-conflict".to_owned(),
@@ -123,6 +126,7 @@ impl<'a> JobRow<'a> {
             Self::RemovalOrder(bucket),
             Self::Completeness(bucket),
             Self::Recheck(backend),
+            Self::KeptReplicas(backend),
             Self::Spending(work, backend),
             Self::Marker(backend),
             Self::MarkerConflict,
@@ -150,6 +154,8 @@ impl<'a> JobRow<'a> {
             Self::MarkerConflict | Self::Comparisons(_) | Self::CopiedLock(_) | Self::RecoveryKit => {
                 OnRecovery::Kept
             }
+            // It names its incarnation. A recovery adopts those replicas, or quarantines them.
+            Self::KeptReplicas(_) => OnRecovery::Kept,
             // Later recoveries order the branches of history by it.
             Self::RecoverySources(_) => OnRecovery::Kept,
             // Work resumes from the recovered progress. The restore's report names the pauses that it takes back.
@@ -177,6 +183,8 @@ impl<'a> JobRow<'a> {
             Self::Comparisons(_) => OnDamage::Fail,
             // Removals then wait, and status claims nothing.
             Self::RemovalOrder(_) | Self::Completeness(_) => OnDamage::Absent,
+            // The replicas then stay without being counted.
+            Self::KeptReplicas(_) => OnDamage::Absent,
             // Copies then get the bucket's default retention.
             Self::CopiedLock(_) => OnDamage::Absent,
             // A later recovery then keeps only the access that both states give.
@@ -242,6 +250,7 @@ mod tests {
             (JobRow::RemovalOrder(bucket), "removal-order/5000000000"),
             (JobRow::Completeness(bucket), "completeness/5000000000"),
             (JobRow::Recheck(backend), "recheck/12"),
+            (JobRow::KeptReplicas(backend), "kept-replicas/12"),
             (JobRow::Spending("scrub", backend), "scrub-spending/12"),
             (
                 JobRow::Spending("backup-read", backend),
