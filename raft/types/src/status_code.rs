@@ -168,6 +168,9 @@ catalogue! {
     DataDirDefault = "data-dir-default", Problem, after 0,
         "A file that names a database sets no `data_dir`."
         => "Set `data_dir` to a persistent directory.";
+    LifecyclePrefixOpen = "lifecycle-prefix-open", Problem, after 0,
+        "A prefix in `lifecycle.rules` has no slash, so it expires every bucket whose name starts with it."
+        => "Write `BUCKET/`, with one rule for each bucket.";
     MemoryShort = "memory-short", Problem, after 0,
         "Requests lack memory for their bodies."
         => "Raise the memory budget, or run fewer transfers at once.";
