@@ -18,6 +18,8 @@ pub struct AutomationSettings {
     pub rules: Vec<(String, u32)>,
     /// The endpoints of notifications.
     pub webhooks: Vec<Webhook>,
+    /// The bytes of undelivered events that each bucket, and the queue of `webhooks`, may keep. `None` if unset.
+    pub max_backlog: Option<u64>,
 }
 
 /// An endpoint that receives events.

@@ -34,6 +34,12 @@ pub fn buckets(tables: &impl ReadTables) -> Result<Vec<BucketId>, Fault> {
     Ok(rows.into_iter().map(|(key, _)| key.bucket).collect())
 }
 
+/// The feeds of all live and deleted buckets.
+pub fn records(tables: &impl ReadTables) -> Result<Vec<(BucketId, FeedRecord)>, Fault> {
+    let rows = rows::page::<FeedKey>(tables, &KeyRange::of_table(Table::Feeds), None, usize::MAX)?;
+    Ok(rows.into_iter().map(|(key, feed)| (key.bucket, feed)).collect())
+}
+
 /// The latest time in any sequencer, or 0 before the first. `None` without feeds.
 pub fn latest_clock(tables: &impl ReadTables) -> Result<Option<MillisUtc>, Fault> {
     let rows = rows::page::<FeedKey>(tables, &KeyRange::of_table(Table::Feeds), None, usize::MAX)?;

@@ -16,7 +16,8 @@ use crate::time::MillisUtc;
 /// How long events are kept for readers, in milliseconds.
 pub const RETENTION: u64 = 24 * 60 * 60 * 1000;
 
-/// The size of one feed, beyond which its oldest events are evicted.
+/// Below level 11, the size of one feed beyond which an append evicts its oldest events. From level 11, the leader
+/// evicts them with [`FeedChange::Evict`].
 pub const MAX_BYTES: u64 = 64 << 20;
 
 row! {
@@ -56,7 +57,7 @@ record! {
         2 => first: u64,
         /// The number of the next event.
         3 => next: u64,
-        /// Its share of [`MAX_BYTES`].
+        /// The size of its rows, which limits apply to.
         4 => bytes: u64,
         /// Events are kept for readers until this time.
         5 => leased_until: MillisUtc,
@@ -222,6 +223,8 @@ choice! {
         /// Deletes some events that no reader needs, and finally an unused feed. In a bucket with rules, it stops at
         /// this number, before which every event must be delivered.
         3 => Trim(u64),
+        /// From level 11: deletes some of the oldest events, delivered or not, while the feed exceeds this many bytes.
+        4 => Evict(u64),
     }
 }
 
@@ -250,6 +253,7 @@ mod tests {
         for (change, expected) in [
             (FeedChange::Trim(0), "920f06080112021800"),
             (FeedChange::Trim(5), "920f06080112021805"),
+            (FeedChange::Evict(5), "920f06080112022005"),
         ] {
             let command = change.command(BucketId(1));
             assert_eq!(hex::encode(command.encode()), expected);

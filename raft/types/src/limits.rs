@@ -134,7 +134,7 @@ pub const USER_RECORD: usize = 32 * 1024;
 /// Length of one document of a bucket, in bytes.
 pub const BUCKET_DOCUMENT: usize = 256 * 1024;
 
-/// Size of the event queue in bytes, beyond which the oldest events are dropped.
+/// Below level 11, the size of the event queue in bytes beyond which an append drops the oldest events.
 pub const EVENT_QUEUE: u64 = 64 << 20;
 
 /// Endpoints that have a cursor in the event queue.

@@ -374,7 +374,7 @@ catalogue! {
         => "Check the target and its credentials.";
     EventsDropped = "events-dropped", Problem, after 0,
         "Events were dropped before their delivery."
-        => "Repair the target, and reconcile its consumer with the bucket.";
+        => "Repair the target, and reconcile its consumer with the bucket. To keep more events, raise `notifications.max_backlog` or free space in `data_dir`.";
     ReplicationFailing = "replication-failing", Problem, after 60,
         "The replication of a bucket fails."
         => "See `holdfast admin buckets replication status`.";

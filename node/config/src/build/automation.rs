@@ -14,6 +14,7 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> AutomationSe
     let mut settings = AutomationSettings {
         interval: Some(*lifecycle.interval),
         day: *lifecycle.day_length,
+        max_backlog: *root.notifications.max_backlog,
         ..AutomationSettings::default()
     };
     if let Some(path) = lifecycle.day_length.given_at() {

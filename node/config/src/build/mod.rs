@@ -171,6 +171,10 @@ fn cluster(
         has_groups.then_some(Feature::Teams),
         root.targets.is_given().then_some(Feature::Targets),
         targets::needs_level_8(root).then_some(Feature::EventDelivery),
+        root.notifications
+            .max_backlog
+            .is_given()
+            .then_some(Feature::EventBacklog),
         provider_options::needs_feature(root).then_some(Feature::ProviderOptions),
     ];
     let replaced = storage::replaced(root, findings);

@@ -35,6 +35,9 @@ section! {
     struct NotificationKeys {
         /// Webhooks that receive an event for each changed object; at most 16.
         endpoints: List<EndpointKeys> = key(Form::Sections(EndpointKeys::KEYS)).live();
+        /// Undelivered events that each bucket keeps for its targets, and that the `endpoints` keep together. Beyond
+        /// that, or when a `data_dir` is short of space, the oldest are dropped. Defaults to 1 GiB.
+        max_backlog: Option<u64> = key(Form::Size(1 << 20, 1 << 40)).live();
     }
 }
 

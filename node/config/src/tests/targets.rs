@@ -168,3 +168,14 @@ fn webhook_login_needs_level_8_and_stays_with_its_endpoint() {
         );
     }
 }
+
+#[test]
+fn max_backlog_is_stored_and_needs_its_feature() {
+    for (keys, expected) in [("", None), ("notifications: {max_backlog: 1GiB}", Some(1 << 30))] {
+        let settings = super::minimal(keys).config.cluster;
+        let stored = crate::ClusterSettings::read(str::from_utf8(settings.document()).unwrap()).unwrap();
+        assert_eq!(stored.automation.max_backlog, expected);
+        let features = stored.required_features();
+        assert_eq!(features.contains(&Feature::EventBacklog), expected.is_some());
+    }
+}

@@ -347,7 +347,7 @@ impl Jobs {
         jobs.add(|_| deliver::Deliver::default());
         jobs.add(|_| backends::drain::Drain);
         jobs.add(|_| history::History::default());
-        jobs.add(|_| garbage::trim_feeds::TrimFeeds);
+        jobs.add(|_| garbage::trim_feeds::TrimFeeds::default());
         jobs.add(|_| sessions::keep_epochs::KeepEpochs);
         jobs.add(|_| encryption::named_keys::DestroyKeys::default());
         jobs.add(|_| encryption::keep_keyring::KeepKeyring);

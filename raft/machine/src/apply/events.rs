@@ -18,7 +18,7 @@ use crate::queries;
 const ROW_OVERHEAD: u64 = 512;
 /// Rows that an append may drop from a full queue, within what a delete of 100 keys leaves of the row limit.
 const DROPPED_AT_ONCE: usize = 16;
-/// Delivered rows that one command deletes.
+/// Rows that one `AdvanceEvents` deletes.
 const TRIMMED_AT_ONCE: usize = 900;
 
 pub(super) fn created<T: ReadTables>(
@@ -81,9 +81,12 @@ pub(super) fn append<T: ReadTables>(
     queue.next += 1;
     queue.events += row.events.len() as u64;
     queue.bytes += weight(&row);
-    for _ in 0..DROPPED_AT_ONCE {
-        if queue.bytes > limits::EVENT_QUEUE {
-            queue.dropped += pop(context, &mut queue)?;
+    // From level 11 the leader drops events, because only it knows the settings and the free space of the disks.
+    if queue.bytes > limits::EVENT_QUEUE && !queries::has_feature(&*context.tx, Feature::EventBacklog)? {
+        for _ in 0..DROPPED_AT_ONCE {
+            if queue.bytes > limits::EVENT_QUEUE {
+                queue.dropped += pop(context, &mut queue)?;
+            }
         }
     }
     context.put(&EventQueueKey, &queue);
@@ -95,6 +98,9 @@ pub(super) fn advance<T: ReadTables>(
     command: AdvanceEvents,
 ) -> Result<Outcome, Stop> {
     context.require(Feature::BucketConfiguration)?;
+    if command.max_bytes.is_some() {
+        context.require(Feature::EventBacklog)?;
+    }
     let mut queue = context.get(&EventQueueKey)?.unwrap_or_default();
     let earliest_start = if queries::has_feature(&*context.tx, Feature::StableEventCursors)? {
         first_needed(&queue)
@@ -125,8 +131,15 @@ pub(super) fn advance<T: ReadTables>(
         return Err(Stop::malformed("too many endpoints"));
     }
     let needed = first_needed(&queue);
-    for _ in (queue.first..needed).take(TRIMMED_AT_ONCE) {
-        pop(context, &mut queue)?;
+    for number in (queue.first..queue.next).take(TRIMMED_AT_ONCE) {
+        if number < needed {
+            pop(context, &mut queue)?;
+        } else if command.max_bytes.is_some_and(|max_bytes| queue.bytes > max_bytes) {
+            queue.dropped += pop(context, &mut queue)?;
+            queue.dropped_at = Some(context.now);
+        } else {
+            break;
+        }
     }
     context.put(&EventQueueKey, &queue);
     Ok(Outcome::Done)

@@ -198,6 +198,10 @@ pub(super) fn change<T: ReadTables>(
         FeedChange::Trim(delivered) => delete_while(context, bucket, &mut feed, |feed, event| {
             (!feed.has_rules || feed.first < delivered) && !feed.retains(event, expiry)
         })?,
+        FeedChange::Evict(max_bytes) => {
+            context.require(Feature::EventBacklog)?;
+            delete_while(context, bucket, &mut feed, |feed, _| feed.bytes > max_bytes)?;
+        }
     }
     if feed.is_unused(expiry) && feed.first == feed.next {
         context.delete(&FeedKey { bucket });
@@ -241,13 +245,13 @@ fn get_or_start<T: ReadTables>(context: &Context<'_, '_, T>, bucket: BucketId) -
     Ok(context.get(&FeedKey { bucket })?.unwrap_or(empty))
 }
 
-/// Makes a full feed fit. Readers and targets notice that their cursors are before its first event.
+/// Makes a full feed fit, below level 11. Readers and targets notice that their cursors are before its first event.
 fn evict<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     bucket: BucketId,
     feed: &mut FeedRecord,
 ) -> Result<(), Fault> {
-    if feed.bytes <= MAX_BYTES {
+    if feed.bytes <= MAX_BYTES || queries::has_feature(&*context.tx, Feature::EventBacklog)? {
         return Ok(());
     }
     delete_while(context, bucket, feed, |feed, _| feed.bytes > MAX_BYTES)

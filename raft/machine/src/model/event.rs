@@ -3,7 +3,7 @@
 use raft_types::commands::AdvanceEvents;
 use raft_types::current::{Feature, Outcome};
 use raft_types::records::{Event, EventKind, EventsRecord, VersionName, Versioning};
-use raft_types::{BucketId, Committed, Gone, ObjectKey, limits};
+use raft_types::{BucketId, Committed, Gone, ObjectKey, Record, limits};
 
 use super::{Model, No, malformed};
 
@@ -66,9 +66,12 @@ impl Model {
     }
 
     /// A cursor starts at the end of the list, or from level 6 at a given event that is still queued. It only moves
-    /// forward.
+    /// forward. With a limit, the oldest queued events are then dropped until the others fit.
     pub(super) fn advance_events(&mut self, command: &AdvanceEvents) -> Result<Outcome, No> {
         self.require(Feature::BucketConfiguration)?;
+        if command.max_bytes.is_some() {
+            self.require(Feature::EventBacklog)?;
+        }
         let end = self.events.len() as u64;
         let slowest = self.cursors.values().copied().min().unwrap_or(end);
         let identity = self.identity.as_ref();
@@ -94,12 +97,25 @@ impl Model {
         if self.cursors.len() > 2 * limits::EVENT_ENDPOINTS {
             return malformed("too many endpoints");
         }
+        if let Some(max_bytes) = command.max_bytes {
+            let mut newer_bytes = 0;
+            for number in (0..end).rev() {
+                let Some(row) = self.queued_events(number) else {
+                    break;
+                };
+                newer_bytes += row.encoded_len() as u64 + 512;
+                if newer_bytes > max_bytes {
+                    self.dropped_events.push(number);
+                }
+            }
+        }
         Ok(Outcome::Done)
     }
 
-    /// The events of one command, while an endpoint still needs them.
+    /// The events of one command, while an endpoint still needs them and they are not dropped.
     pub fn queued_events(&self, number: u64) -> Option<EventsRecord> {
         let is_needed = self.cursors.values().any(|next| *next <= number);
-        self.events.get(number as usize).filter(|_| is_needed).cloned()
+        let is_queued = is_needed && !self.dropped_events.contains(&number);
+        self.events.get(number as usize).filter(|_| is_queued).cloned()
     }
 }

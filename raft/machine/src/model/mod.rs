@@ -145,6 +145,8 @@ pub struct Model {
     events: Vec<EventsRecord>,
     /// How many items of `events` each endpoint no longer needs.
     cursors: BTreeMap<String, u64>,
+    /// The items of `events` that were dropped while an endpoint needed them.
+    dropped_events: Vec<u64>,
     /// All versions and delete markers of a key, the oldest first.
     versions: BTreeMap<(BucketId, ObjectKey), Vec<VersionEntry>>,
     /// Bucket 0 has the default window.
@@ -261,6 +263,7 @@ impl Model {
             origins: BTreeMap::new(),
             events: Vec::new(),
             cursors: BTreeMap::new(),
+            dropped_events: Vec::new(),
             versions: BTreeMap::new(),
             histories: BTreeMap::new(),
             sites: BTreeMap::new(),

@@ -123,5 +123,7 @@ record! {
         2 => advance: Vec<EventCursor>,
         /// Endpoints whose cursors are removed.
         3 => remove: Vec<String>,
+        /// From level 11: also drops some of the oldest undelivered rows, while the queue exceeds this many bytes.
+        4 => max_bytes: Option<u64>,
     }
 }

@@ -716,6 +716,7 @@ fn the_encoding_of_bucket_configuration_is_fixed() {
             add: vec!["a".to_owned()],
             advance: Vec::new(),
             remove: vec!["b".to_owned()],
+            max_bytes: None,
         }),
     ];
     assert_eq!(
@@ -731,6 +732,16 @@ fn the_encoding_of_bucket_configuration_is_fixed() {
     for command in commands {
         assert_eq!(Command::decode(command.encode()).unwrap(), command);
     }
+}
+
+#[test]
+fn event_queue_limit_encoding_is_stable() {
+    let command = Command::AdvanceEvents(AdvanceEvents {
+        max_bytes: Some(5),
+        ..AdvanceEvents::default()
+    });
+    assert_eq!(hex::encode(command.encode()), "ca0b022005");
+    assert_eq!(Command::decode(command.encode()).unwrap(), command);
 }
 
 #[test]

@@ -16,12 +16,14 @@ record! {
         2 => next: u64,
         /// Events in the queue.
         3 => events: u64,
-        /// Their share of [`limits::EVENT_QUEUE`](crate::limits::EVENT_QUEUE).
+        /// The size of their rows, which limits apply to.
         4 => bytes: u64,
         /// Events that were dropped because the queue was full.
         5 => dropped: u64,
         /// One for each endpoint.
         6 => cursors: Vec<EventCursor>,
+        /// From level 11: when events were last dropped.
+        7 => dropped_at: Option<MillisUtc>,
     }
 }
 

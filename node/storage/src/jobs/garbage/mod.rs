@@ -8,6 +8,7 @@ pub(super) mod backup_outage;
 pub(super) mod collect;
 pub(super) mod deletion;
 pub(super) mod discard;
+pub(super) mod event_backlog;
 pub(super) mod relabel;
 pub(super) mod shortage;
 pub(super) mod sweep;

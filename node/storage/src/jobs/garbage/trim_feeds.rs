@@ -1,25 +1,38 @@
 //! Deletes the events that no reader and no target needs, and the feeds of deleted or unwatched buckets.
+//! More often, it keeps the event logs within their [limits](event_backlog).
+
+use std::time::Instant;
 
 use raft_machine::{feed, queries};
 use raft_types::BucketId;
 use raft_types::feed::FeedChange;
 
+use super::event_backlog;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared, next_tick};
 
+const TICKS_BETWEEN_STEPS: u32 = 5;
 const TICKS_BETWEEN_PASSES: u32 = 60;
 
-pub(crate) struct TrimFeeds;
+#[derive(Default)]
+pub(crate) struct TrimFeeds {
+    next_pass: Option<Instant>,
+}
 
 impl Job for TrimFeeds {
     const SCOPE: Scope = Scope::Leader("trim-feeds");
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, shared: &Shared) {
-        next_tick(shared.times.repair_tick * TICKS_BETWEEN_PASSES).await;
+        next_tick(shared.times.repair_tick * TICKS_BETWEEN_STEPS).await;
     }
 
     async fn step(&mut self, JobContext { shared, stopped, .. }: &mut JobContext) -> Result<(), JobError> {
+        event_backlog::drop_excess(shared, stopped).await?;
+        let now = raft_time::monotonic();
+        if self.next_pass.is_some_and(|at| now < at) {
+            return Ok(());
+        }
         let buckets = shared.metadata.local().query(feed::buckets).await?;
         for bucket in buckets {
             let mut last: Option<Due> = None;
@@ -38,6 +51,7 @@ impl Job for TrimFeeds {
                 last = Some(due);
             }
         }
+        self.next_pass = Some(now + shared.times.repair_tick * TICKS_BETWEEN_PASSES);
         Ok(())
     }
 }

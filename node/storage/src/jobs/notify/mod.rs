@@ -89,6 +89,10 @@ impl Job for Notify {
         shared
             .local_status
             .set_problem(Code::WebhookFailing, is_failing.then(|| problem.to_owned()));
+        let drop_problem = status::drop_problem(&queue).filter(|_| !webhooks.is_empty());
+        shared
+            .local_status
+            .set_problem_of(Code::EventsDropped, JobId::Notify.name(), drop_problem);
         if webhooks.is_empty() && queue.next == 0 {
             return Ok(());
         }
@@ -130,6 +134,9 @@ impl Job for Notify {
     async fn stand_by(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         self.tasks.clear();
         shared.local_status.set_problem(Code::WebhookFailing, None);
+        shared
+            .local_status
+            .set_problem_of(Code::EventsDropped, JobId::Notify.name(), None);
         if !shared.metadata.leads() && self.dropped.take().is_some() {
             metrics::gauge!(names::NOTIFICATION_QUEUE).set(0.0);
         }

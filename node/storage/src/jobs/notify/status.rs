@@ -1,9 +1,22 @@
-//! What metrics, logs and `admin jobs` show of an endpoint.
+//! What status, metrics, logs and `admin jobs` show of the endpoints.
 
 use node_common::{Webhook, url_origin};
 use parking_lot::Mutex;
+use raft_types::feed::RETENTION;
+use raft_types::records::EventQueueRecord;
 
 use super::LANES;
+use crate::jobs::now;
+
+/// Reports dropped events for a day after the last one, as for the targets of a bucket.
+pub(super) fn drop_problem(queue: &EventQueueRecord) -> Option<String> {
+    queue.dropped_at.filter(|at| now() < at.plus_millis(RETENTION))?;
+    Some(format!(
+        "{} events were dropped because a webhook in notifications.endpoints fell too far behind; its consumer must \
+         list the buckets",
+        queue.dropped
+    ))
+}
 
 /// Names an endpoint by its origin and its position in the settings, because the rest of its URL is secret.
 pub(super) fn label(webhook: &Webhook, index: usize) -> String {

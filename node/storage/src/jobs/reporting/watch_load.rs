@@ -5,6 +5,7 @@ use std::sync::Arc;
 use raft_machine::queries;
 use raft_types::records::BackendState;
 
+use crate::jobs::garbage::event_backlog;
 use crate::jobs::{JobError, Shared, now};
 use crate::node_report::{ACTIVITY_INTERVAL_MS, About, DiskSpace};
 use crate::replicas::Capacity;
@@ -35,6 +36,7 @@ impl Shared {
         shortfalls.sort_unstable();
         // The median is above zero once half of the nodes are full.
         capacity.metadata_shortfall = shortfalls.get(nodes.len() / 2).copied().unwrap_or(0);
+        capacity.event_space = nodes.iter().filter_map(event_backlog::space_on).min();
         self.backends.capacity.store(Arc::new(capacity));
         Ok(())
     }

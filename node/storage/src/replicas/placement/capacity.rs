@@ -43,6 +43,8 @@ pub(crate) struct Capacity {
     short_at: BTreeMap<BackendId, Instant>,
     /// The bytes that the data directories lack, if more metadata could cost the cluster its quorum. Otherwise 0.
     pub(crate) metadata_shortfall: u64,
+    /// The size of an event log for which every data directory has space. `None` before the first report.
+    pub(crate) event_space: Option<u64>,
 }
 
 impl Capacity {

@@ -135,7 +135,7 @@ fn expiration_spares_what_has_changed_since_the_scan() {
 
 #[test]
 fn events_stay_until_every_endpoint_has_them_or_the_queue_is_full() {
-    let mut machine = Machine::ready();
+    let mut machine = Machine::ready_at(FeatureLevel(10));
     let queue = |machine: &Machine| queries::event_queue(&machine.tables).unwrap();
     machine.put("before");
     machine.done(Command::AdvanceEvents(AdvanceEvents {
@@ -176,6 +176,34 @@ fn events_stay_until_every_endpoint_has_them_or_the_queue_is_full() {
         }));
     }
     assert!(queue(&machine).bytes <= limits::EVENT_QUEUE);
+    assert_eq!(queue(&machine).dropped_at, None);
+
+    // From level 11, only a command drops events.
+    let drop_all = Command::AdvanceEvents(AdvanceEvents {
+        max_bytes: Some(0),
+        ..Default::default()
+    });
+    machine.rejection(drop_all.clone());
+    let peer = machine.open_session(2, 1);
+    machine.done(Command::RaiseFeatureLevel(RaiseFeatureLevel {
+        level: FeatureLevel(11),
+        known_to: vec![machine.session.id, peer.id],
+    }));
+    let dropped = queue(&machine).dropped;
+    for _ in 0..2 {
+        machine.command(Command::DeleteObjects(DeleteObjects {
+            bucket: machine.bucket,
+            targets: targets.clone(),
+            owner: None,
+        }));
+    }
+    let full = queue(&machine);
+    assert!(full.bytes > limits::EVENT_QUEUE);
+    assert_eq!(full.dropped, dropped);
+    machine.done(drop_all);
+    let empty = queue(&machine);
+    assert_eq!((empty.events, empty.dropped), (0, dropped + full.events));
+    assert!(empty.dropped_at.is_some());
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! The change feed.
 
+use std::ops::Range;
+
 use raft_types::commands::DeleteBucket;
 use raft_types::current::{Command, DocumentKind, Envelope, Rejection, Row};
 use raft_types::document::PutDocument;
@@ -145,9 +147,9 @@ fn cursor_moves_only_forward_within_its_feed() {
     assert_eq!(record(&machine).unwrap().cursor("hook").unwrap().dropped, 1);
 }
 
-#[test]
-fn full_feed_evicts_its_oldest_event() {
-    let mut machine = Machine::ready();
+/// The events that remain of three, if the feed has 64 MiB before the last one.
+fn append_to_full_feed(level: u32) -> Range<u64> {
+    let mut machine = Machine::ready_at(FeatureLevel(level));
     set_rules(&mut machine, "rules");
     machine.put("a-long-key");
     machine.put("b");
@@ -170,7 +172,33 @@ fn full_feed_evicts_its_oldest_event() {
     let mut transaction = Transaction::new(&tables);
     crate::apply_command(&mut transaction, &at, envelope.encode()).unwrap();
     let after = feed::record(&transaction, bucket).unwrap().unwrap();
-    assert_eq!(after.first..after.next, 1..3);
+    after.first..after.next
+}
+
+#[test]
+fn append_evicts_only_below_level_11() {
+    assert_eq!(append_to_full_feed(10), 1..3);
+    assert_eq!(append_to_full_feed(11), 0..3);
+}
+
+#[test]
+fn evict_deletes_the_oldest_undelivered_events() {
+    let mut machine = Machine::ready();
+    set_rules(&mut machine, "rules");
+    for key in ["a", "b", "c"] {
+        machine.put(key);
+    }
+    let bytes = record(&machine).unwrap().bytes;
+    for (max_bytes, first) in [(bytes, 0), (bytes - 1, 1), (bytes - 1, 1), (0, 3)] {
+        change(&mut machine, FeedChange::Evict(max_bytes));
+        assert_eq!(record(&machine).unwrap().first, first);
+    }
+}
+
+#[test]
+fn evict_needs_level_11() {
+    let mut machine = Machine::ready_at(FeatureLevel(10));
+    machine.rejection(FeedChange::Evict(0).command(machine.bucket));
 }
 
 #[test]

@@ -455,6 +455,12 @@ fn events(tables: &MemoryTables, model: &Model) {
         queued += expected.map_or(0, |row| row.events.len() as u64);
     }
     assert_eq!(queue.events, queued, "queued events");
+    let dropped = model.dropped_events.iter();
+    let dropped: usize = dropped
+        .map(|number| model.events[*number as usize].events.len())
+        .sum();
+    assert_eq!(queue.dropped, dropped as u64, "dropped events");
+    assert_eq!(queue.dropped_at.is_some(), dropped > 0, "time of the last drop");
 }
 
 /// All versions of a bucket, by way of the model's own listing.

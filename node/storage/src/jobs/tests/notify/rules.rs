@@ -21,18 +21,18 @@ use crate::jobs::tests::scanned_rows::turn;
 use crate::objects::DeliveryStatus;
 use crate::testing::{World, until};
 
-fn bucket(world: &World) -> BucketId {
+pub(super) fn bucket(world: &World) -> BucketId {
     queries::live_and_deleted_buckets(&world.metadata.local()).unwrap()[0].0
 }
 
-async fn target(world: &World, name: &str) -> Receiver {
+pub(super) async fn target(world: &World, name: &str) -> Receiver {
     let receiver = Receiver::start().await;
     world.add_webhook_target(name, &receiver.webhook().name);
     receiver
 }
 
 /// Stores a rule for each target and prefix. The target `minio` gets MinIO's fields.
-async fn set_rules(world: &World, rules: &[(&str, &str)]) {
+pub(super) async fn set_rules(world: &World, rules: &[(&str, &str)]) {
     let rules = rules.iter().map(|(target, prefix)| NotificationRule {
         id: format!("{target}-{prefix}"),
         arn: format!("arn:aws:sqs:::{target}"),
@@ -55,7 +55,7 @@ async fn set_rules(world: &World, rules: &[(&str, &str)]) {
     assert!(world.jobs.shared.compare_and_set(command).await.unwrap());
 }
 
-fn status(world: &World, target: &str) -> DeliveryStatus {
+pub(super) fn status(world: &World, target: &str) -> DeliveryStatus {
     let all = world
         .gateway
         .deliveries(&world.metadata.local(), bucket(world))
@@ -79,9 +79,9 @@ async fn deliver(world: &World, targets: &[&str]) {
 }
 
 /// Returns the number of events that remain.
-async fn trim(world: &World) -> u64 {
+pub(super) async fn trim(world: &World) -> u64 {
     let (_stop, stopped) = watch::channel(false);
-    Box::pin(run_once(TrimFeeds, world.jobs.shared.clone(), stopped)).await;
+    Box::pin(run_once(TrimFeeds::default(), world.jobs.shared.clone(), stopped)).await;
     let record = feed::record(&world.metadata.local(), bucket(world))
         .unwrap()
         .unwrap();

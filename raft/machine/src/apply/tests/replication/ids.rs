@@ -52,6 +52,7 @@ fn both_sites_show_one_id_in_outcomes_and_events() {
             add: vec!["hook".to_owned()],
             advance: Vec::new(),
             remove: Vec::new(),
+            max_bytes: None,
         }));
     }
     let upload = primary.create_upload(KEY);

@@ -66,10 +66,13 @@ impl History {
             endpoint: endpoint(dice.below(2)),
             next: dice.below(self.model.events.len() + 2) as u64,
         };
+        // Space for up to two small rows.
+        let max_bytes = (added == 0).then_some(cursor.next % 3 * 700);
         Command::AdvanceEvents(AdvanceEvents {
             add: (0..added).map(endpoint).collect(),
             advance: vec![cursor],
             remove: (0..removed).map(endpoint).collect(),
+            max_bytes,
         })
     }
 }
