@@ -32,6 +32,8 @@ LEVELS = {
     "0.4.0": [level5, level6, level7],
     "0.5.0": [level5, level6, level7, level8],
     "0.6.0": [level5, level6, level7, level8, level9],
+    # Level 10 links the backup files, which needs no step of its own.
+    "0.7.0": [level5, level6, level7, level8, level9],
 }
 
 
