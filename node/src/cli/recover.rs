@@ -287,8 +287,8 @@ pub(super) fn finish(
 ) -> Result<(), CommandError> {
     if let Err(error) = super::standalone::restore_secret(local) {
         warn(format!(
-            "cannot copy cluster.secret into {}: {error}; copy it there before you run `serve DIR`",
-            local.data_dir.display()
+            "cannot copy the cluster secret to {}: {error}; copy it there before you run `serve DIR`",
+            node_identity::secret::own_place(&local.data_dir).display()
         ));
     }
     if let Some(folder) = destination.finish()? {
