@@ -51,6 +51,7 @@ use rebuild::RebuildArgs;
 use recover::{IncarnationError, RecoverArgs};
 use restore::RestoreArgs;
 use rustix::fs::Mode;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use s3proxy::S3ProxyArgs;
 use serve::StartError;
 use standalone::Standalone;
@@ -246,10 +247,24 @@ impl CommandError {
     }
 }
 
+/// A core dump would hold the master key and plaintext. Container runtimes and Nomad often allow one, so the process
+/// does not rely on its service manager. `prlimit` and `coredump_filter` can allow one again while it runs.
+fn forbid_core_dumps() {
+    let limit = Rlimit {
+        current: Some(0),
+        ..getrlimit(Resource::Core)
+    };
+    // A sandbox may refuse either step. The systemd unit sets the limit itself.
+    let _ = setrlimit(Resource::Core, limit);
+    // The kernel ignores the limit if it pipes dumps to a program. This leaves all memory out of them.
+    let _ = std::fs::write("/proc/self/coredump_filter", "0");
+}
+
 /// The whole program.
 pub fn run() -> ExitCode {
     // Files created by this process are private to its user.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    forbid_core_dumps();
     let line = understood(std::env::args_os());
     let arguments =
         Arguments::try_parse_from(&line).unwrap_or_else(|error| hints::with_tip(error, &line).exit());

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::support::{Manager, file, free_address, get, output, served};
+use crate::support::{Manager, Running, file, free_address, get, output, served};
 use tempfile::TempDir;
 
 #[test]
@@ -166,4 +166,27 @@ fn the_log_has_no_secret_from_a_url_or_a_rejected_file() {
         "{log}"
     );
     assert!(!log.contains("canary"), "{log}");
+}
+
+#[test]
+fn a_node_allows_no_core_dump() {
+    let folder = TempDir::new().unwrap();
+    let path = file(&folder, &served(&folder));
+    let manager = Manager::in_folder(&folder);
+    let mut shell = Command::new("sh");
+    shell.args([
+        "-c",
+        "ulimit -Sc $(ulimit -Hc); exec \"$0\" serve --config \"$1\"",
+    ]);
+    shell.args([env!("CARGO_BIN_EXE_holdfast"), &path]);
+    let mut running = Running::spawn(shell.env("NOTIFY_SOCKET", folder.path().join("notify")));
+    manager.until("READY=1");
+    let pid = running.child().id();
+    let read = |name: &str| fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap();
+    let limits = read("limits");
+    let core = limits
+        .lines()
+        .find_map(|line| line.strip_prefix("Max core file size"));
+    assert_eq!(core.unwrap().split_whitespace().next(), Some("0"));
+    assert_eq!(read("coredump_filter").trim(), "00000000");
 }
