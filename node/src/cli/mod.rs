@@ -175,9 +175,16 @@ struct ServeArgs {
     /// HOLDFAST_MASTER_KEY_FILE names a file with a key from `openssl rand -base64 32`.
     #[arg(conflicts_with_all = NOT_WITH_DIR)]
     dir: Option<PathBuf>,
-    /// Address that the node in DIR listens on.
-    #[arg(long, default_value = ":9000", requires = "dir", conflicts_with_all = NOT_WITH_DIR)]
-    address: String,
+    /// Address that the node in DIR listens on, such as :9000 for every interface.
+    ///
+    /// Defaults to 127.0.0.1:9000, or to :9000 in a directory that release 0.7.0 or earlier created.
+    #[arg(long, requires = "dir", conflicts_with_all = NOT_WITH_DIR)]
+    address: Option<String>,
+    /// Address at which the node in DIR serves metrics, without TLS or a login.
+    ///
+    /// By default there are none. A directory that release 0.7.0 or earlier created serves them on the S3 port.
+    #[arg(long, value_name = "ADDRESS", requires = "dir", conflicts_with_all = NOT_WITH_DIR)]
+    metrics_address: Option<String>,
     #[command(flatten)]
     s3proxy: S3ProxyArgs,
 }
@@ -309,9 +316,10 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
         Command::Serve(ServeArgs {
             dir: Some(dir),
             address,
+            metrics_address,
             ..
         }) => {
-            let node = Standalone::prepare(&dir, &address)?;
+            let node = Standalone::prepare(&dir, address.as_deref(), metrics_address.as_deref())?;
             let used = node.copied_variables.clone();
             serve::serve(&used, move || node.loader())?;
         }

@@ -39,7 +39,8 @@ fn assert_start((command, messages): (String, String), expected: &str, message: 
 
 #[test]
 fn files_and_volumes_are_used_or_named() {
-    let default = "serve /var/lib/holdfast";
+    let default = "serve --address :9000 /var/lib/holdfast";
+    let data = "serve --address :9000 /data";
     for (files, command, message) in [
         ("", default, ""),
         (
@@ -62,14 +63,14 @@ fn files_and_volumes_are_used_or_named() {
             default,
             "config.yaml is ignored",
         ),
-        ("data.mounted data/lost+found", "serve /data", ""),
-        ("data.mounted data/.minio.sys data/bucket", "serve /data", ""),
+        ("data.mounted data/lost+found", data, ""),
+        ("data.mounted data/.minio.sys data/bucket", data, ""),
         (
             "data/STANDALONE var/lib/holdfast.mounted",
-            "serve /data",
+            data,
             "volume /var/lib/holdfast",
         ),
-        ("data.mounted data/objects/.holdfast", "serve /data", ""),
+        ("data.mounted data/objects/.holdfast", data, ""),
         ("root/.minio/certs.mounted", default, ".minio is ignored"),
         ("data.mounted data/other", default, "volume /data"),
         ("data.mounted var/lib/holdfast.mounted", default, "volume /data"),
@@ -114,8 +115,8 @@ fn minios_arguments_are_translated() {
             "serve /other --address :1",
             "volume /data",
         ),
-        ("serve --address :1 /a", "serve /a --address :1", "volume /data"),
-        ("serve --address=:1 /a", "serve /a --address=:1", "volume /data"),
+        ("serve --address :1 /a", "serve --address :1 /a", "volume /data"),
+        ("serve --address=:1 /a", "serve --address=:1 /a", "volume /data"),
         ("server /data --console-address :9001", usual, "/ui/ on port 9000"),
         ("minio server --address=:1 /data", "serve /data --address :1", ""),
         ("server --quiet /data", usual, "--quiet is ignored"),
@@ -127,4 +128,20 @@ fn minios_arguments_are_translated() {
     ] {
         assert_start(start("data.mounted", "", arguments), command, message);
     }
+}
+
+#[test]
+fn a_folder_listens_on_every_interface_unless_it_has_an_address() {
+    for arguments in [
+        "/data",
+        "-- /data",
+        "/data --metrics-address :9300",
+        "--metrics-address :9300 /data",
+        "--metrics-address=:9300 /data",
+    ] {
+        let started = start("data.mounted", "", &format!("serve {arguments}"));
+        assert_start(started, &format!("serve --address :9000 {arguments}"), "");
+    }
+    let given = "serve --metrics-address :9300 /data --address :1";
+    assert_start(start("data.mounted", "", given), given, "");
 }

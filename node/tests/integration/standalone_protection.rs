@@ -9,7 +9,7 @@ use node_crypto::keys::create_key_file;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{Manager, Running, free_address, holdfast};
+use crate::support::{Manager, Running, free_address, get, holdfast};
 
 const SERVE: &str = "serve data --address 127.0.0.1:0";
 const MASTER_KEY: &str = "HOLDFAST_MASTER_KEY_FILE";
@@ -164,6 +164,9 @@ fn slow_a_folder_starts_after_a_restore_from_its_kit() {
         machine.admin("backups create backup");
         stop(running);
         fs::remove_dir_all(machine.path("data/metadata")).unwrap();
+        if !starts_with_the_kits_file {
+            fs::remove_file(machine.path("data/cluster-secret/cluster.secret")).unwrap();
+        }
 
         let ports = ["s3", "peer", "admin"].map(|name| format!("--{name}-port {}", free_address().port()));
         machine.run(&format!(
@@ -177,6 +180,53 @@ fn slow_a_folder_starts_after_a_restore_from_its_kit() {
         let _running = machine.start(SERVE, &[(MASTER_KEY, "etc/keys/master.key")]);
         assert_eq!(machine.settings(), before);
     }
+}
+
+#[test]
+fn a_new_folder_is_restored_without_a_kit() {
+    let machine = Machine::new();
+    let running = machine.start(SERVE, &[]);
+    machine.lengthen_history();
+    let before = machine.settings();
+    machine.admin("backups create backup");
+    stop(running);
+    fs::remove_dir_all(machine.path("data/metadata")).unwrap();
+
+    let disk = json!({"name": "disk", "path": machine.path("data/objects")});
+    let config = json!({"data_dir": machine.path("data/metadata"), "backends": [disk]});
+    fs::write(machine.path("restore.yaml"), config.to_string()).unwrap();
+    machine.run("restore --config restore.yaml backup");
+    let _running = machine.start(SERVE, &[]);
+    assert_eq!(machine.settings(), before);
+}
+
+#[test]
+fn a_folder_of_release_0_7_keeps_its_metrics_and_the_place_of_its_secret() {
+    let machine = Machine::new();
+    fs::create_dir(machine.path("data")).unwrap();
+    fs::write(machine.path("data/STANDALONE"), "2").unwrap();
+    let s3 = free_address();
+    let _running = machine.start(&format!("serve data --address {s3}"), &[]);
+    assert!(get(s3, "/metrics").contains("s3o_build_info"));
+    assert!(machine.path("data/metadata/cluster.secret").exists());
+    assert!(!machine.path("data/cluster-secret").exists());
+}
+
+#[test]
+fn a_new_folder_serves_metrics_only_on_their_own_address() {
+    let machine = Machine::new();
+    let s3 = free_address();
+    let running = machine.start(&format!("serve data --address {s3}"), &[]);
+    assert!(!get(s3, "/metrics").contains("s3o_build_info"));
+    stop(running);
+
+    let metrics = free_address();
+    let _running = machine.start(
+        &format!("serve data --address {s3} --metrics-address {metrics}"),
+        &[],
+    );
+    assert!(!get(s3, "/metrics").contains("s3o_build_info"));
+    assert!(get(metrics, "/metrics").contains("s3o_build_info"));
 }
 
 #[test]

@@ -6,11 +6,9 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use node_cluster::attachment::standalone_disk::{MARKER, METADATA, OBJECTS, folder_of};
-use node_cluster::enrollment::bundle::CLUSTER_SECRET;
 use node_config::NodeConfig;
+use node_identity::secret;
 
-/// The marker's content in a folder that gets the recommended protection. Releases up to 0.5.0 leave it empty.
-const PROTECTED: &[u8] = b"2";
 /// The extension of a file that is being written.
 const UNFINISHED: &str = "new";
 /// What file systems and NAS devices put on a new volume.
@@ -26,10 +24,35 @@ const OF_THE_VOLUME: [&str; 9] = [
     "@Recycle",
 ];
 
+/// The defaults of a folder, as its marker records them. The configuration is generated at each start, so an upgrade
+/// would otherwise change them. Each version includes the earlier ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum FolderVersion {
+    /// An empty marker, from releases up to 0.5.0.
+    Original,
+    /// `2`: the recommended protection.
+    Protected,
+    /// `3`: listens on loopback, serves no metrics on the S3 port, and keeps the cluster secret beside the metadata.
+    Private,
+}
+
+impl FolderVersion {
+    /// The marker of a new folder.
+    const NEWEST: &[u8] = b"3";
+
+    fn parse(marker: &[u8]) -> Self {
+        match marker.trim_ascii() {
+            b"2" => Self::Protected,
+            Self::NEWEST => Self::Private,
+            _ => Self::Original,
+        }
+    }
+}
+
 pub(super) struct Folder {
     /// Absolute.
     pub(super) path: PathBuf,
-    pub(super) is_protected: bool,
+    pub(super) version: FolderVersion,
 }
 
 impl Folder {
@@ -64,18 +87,21 @@ impl Folder {
         if !marker.try_exists()? {
             require_empty(&path)?;
             // An empty marker after a crash would pass for that of an earlier release.
-            fs::rename(write_beside(&marker, PROTECTED)?, &marker)?;
+            fs::rename(write_beside(&marker, FolderVersion::NEWEST)?, &marker)?;
             for changed in path.ancestors().take(missing + 1) {
                 File::open(changed)?.sync_all()?;
             }
         }
+        let version = FolderVersion::parse(&fs::read(marker)?);
         // After the first start, a missing directory means lost objects, which the node must report.
         if !path.join(METADATA).try_exists()? {
             fs::create_dir_all(path.join(OBJECTS))?;
+            if version >= FolderVersion::Private {
+                fs::create_dir_all(path.join(secret::FOLDER))?;
+            }
             File::open(&path)?.sync_all()?;
         }
-        let is_protected = fs::read(marker)?.trim_ascii() == PROTECTED;
-        Ok(Self { path, is_protected })
+        Ok(Self { path, version })
     }
 }
 
@@ -102,8 +128,8 @@ fn require_empty(dir: &Path) -> io::Result<()> {
     if dir.join(OBJECTS).join(".holdfast").exists() {
         return Err(io::Error::other(format!(
             "it holds a node's objects, but no file {MARKER}. If that node has a configuration file, start it with \
-             --config. If it last ran as `serve DIR`, create {MARKER} there with the content `2`, or empty if release \
-             0.5.0 or earlier created the directory"
+             --config. If it last ran as `serve DIR`, create {MARKER} there with the content `3`; or with `2` if \
+             release 0.6.0 or 0.7.0 created the directory, and empty if an earlier one did"
         )));
     }
     let unfinished_marker = format!("{MARKER}.{UNFINISHED}");
@@ -124,23 +150,23 @@ fn require_empty(dir: &Path) -> io::Result<()> {
 /// Copies the cluster secret of a recovery into a `serve DIR` folder. A kit unpacks it elsewhere, and the next start
 /// would generate one that cannot open the recovered settings. Does nothing for any other data directory.
 pub(crate) fn restore_secret(local: &NodeConfig) -> io::Result<()> {
-    let source = node_identity::secret::place(local);
+    let source = secret::place(local);
     // A rebuild needs no secret.
     if folder_of(&local.data_dir, METADATA).is_none() || !source.try_exists()? {
         return Ok(());
     }
-    let secret = fs::read(source)?;
-    let target = local.data_dir.join(CLUSTER_SECRET);
+    let recovered = fs::read(source)?;
+    let target = secret::own_place(&local.data_dir);
     if target.try_exists()? {
-        if fs::read(&target)? == secret {
+        if fs::read(&target)? == recovered {
             return Ok(());
         }
         // It may be the only key to the metadata that the recovery moves aside.
         let suffix = format!("replaced-{}", raft_time::timestamp().as_millisecond());
         fs::rename(&target, target.with_added_extension(suffix))?;
     }
-    let temporary = write_beside(&target, &secret)?;
+    let temporary = write_beside(&target, &recovered)?;
     chown(&temporary, Some(fs::metadata(&local.data_dir)?.uid()), None)?;
-    fs::rename(temporary, target)?;
-    File::open(&local.data_dir)?.sync_all()
+    fs::rename(temporary, &target)?;
+    File::open(target.parent().unwrap_or(&local.data_dir))?.sync_all()
 }

@@ -5,8 +5,8 @@ mod folder;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use folder::Folder;
 pub(super) use folder::restore_secret;
+use folder::{Folder, FolderVersion};
 use node_cluster::attachment::standalone_disk::{DISK, METADATA, OBJECTS};
 use node_config::protection::Protection;
 use node_config::{Loader, Problem, Secret, is_host_name, merge};
@@ -44,7 +44,11 @@ struct KeyVariable {
 
 impl Standalone {
     /// Checks the environment, and sets up the directory at the first start.
-    pub(super) fn prepare(dir: &Path, address: &str) -> Result<Self, Error> {
+    pub(super) fn prepare(
+        dir: &Path,
+        address: Option<&str>,
+        metrics_address: Option<&str>,
+    ) -> Result<Self, Error> {
         let pair = key_pair()?;
         let folder = Folder::open(dir)?;
         let root = literal(folder.path.to_str().ok_or("the directory's path must be UTF-8")?);
@@ -65,7 +69,6 @@ impl Standalone {
             .collect();
         let [key, secret] = pair.each_ref().map(|part| format!("${{{}}}", part.name));
         let mut config = json!({
-            "server": {"listen_addr": address},
             "data_dir": format!("{root}/{METADATA}"),
             "backends": [{"name": DISK, "path": format!("{root}/{OBJECTS}")}],
             "buckets": buckets,
@@ -73,7 +76,8 @@ impl Standalone {
             "ui": {"enabled": true, "admin_key": key, "admin_secret": secret},
             "backup": {"enabled": true},
         });
-        if folder.is_protected {
+        merge(&mut config, &listeners(folder.version, address, metrics_address));
+        if folder.version >= FolderVersion::Protected {
             merge(&mut config, &Protection::recommended().into_file());
         }
         config["encryption"] = encryption()?;
@@ -111,6 +115,19 @@ impl Standalone {
     }
 }
 
+/// The keys of the S3 and metrics listeners. Metrics have no default port, because several folders may share a machine.
+fn listeners(version: FolderVersion, address: Option<&str>, metrics_address: Option<&str>) -> Json {
+    let is_private = version >= FolderVersion::Private;
+    let default = if is_private { "127.0.0.1:9000" } else { ":9000" };
+    let mut keys = json!({"server": {"listen_addr": address.unwrap_or(default)}});
+    match metrics_address {
+        Some(address) => keys["metrics"] = json!({"address": address}),
+        None if is_private => keys["metrics"] = json!({"enabled": false}),
+        None => {}
+    }
+    keys
+}
+
 /// A key is never generated: it would be lost with the folder, or be missing from the user's backups of it.
 fn encryption() -> Result<Json, Error> {
     let Some(path) = variable(MASTER_KEY_FILE) else {
@@ -124,6 +141,7 @@ fn encryption() -> Result<Json, Error> {
 fn describe(problem: &Problem, [key, secret]: &[KeyVariable; 2], bucket_list: &str) -> String {
     let source = match problem.path.as_str() {
         "server.listen_addr" => "--address".to_owned(),
+        "metrics.address" => "--metrics-address".to_owned(),
         "encryption.master_key_file" => MASTER_KEY_FILE.to_owned(),
         "users[0].access_key_id" => key.name.clone(),
         "users[0].secret_access_key" => secret.name.clone(),
@@ -197,4 +215,22 @@ fn read_key_file(path: &Path) -> io::Result<Secret> {
         return Err(io::Error::other("it must hold one line of at most 4 KiB"));
     }
     Ok(Secret::new(text.trim().to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_folder_defaults_to_loopback_without_metrics() {
+        let root = tempfile::tempdir().unwrap();
+        let keys = |address| listeners(Folder::open(root.path()).unwrap().version, address, None);
+        let private = |address| json!({"server": {"listen_addr": address}, "metrics": {"enabled": false}});
+        assert_eq!(keys(None), private("127.0.0.1:9000"));
+        assert_eq!(keys(Some(":9001")), private(":9001"));
+        for marker in ["", "2", "2\n"] {
+            std::fs::write(root.path().join("STANDALONE"), marker).unwrap();
+            assert_eq!(keys(None), json!({"server": {"listen_addr": ":9000"}}));
+        }
+    }
 }
