@@ -25,8 +25,8 @@ pub struct Machine {
     /// The node name.
     pub name: String,
     folder: TempDir,
-    /// S3, peer and admin.
-    pub ports: [Port; 3],
+    /// S3, peer, admin and metrics.
+    pub ports: [Port; 4],
     /// Dropping it kills the node.
     pub process: Option<Process>,
 }
@@ -37,7 +37,7 @@ impl Machine {
         Self {
             name: name.to_owned(),
             folder: TempDir::new().unwrap(),
-            ports: [(); 3].map(|()| Port::reserve()),
+            ports: [(); 4].map(|()| Port::reserve()),
             process: None,
         }
     }
@@ -59,8 +59,8 @@ impl Machine {
 
     /// `init` or `join` with this machine's name, directories and ports.
     pub fn setup(&self, words: &str) -> Command {
-        let [s3, peer, admin] = self.ports.each_ref().map(|port| port.address().port());
-        self.command(&format!("{words} --name {} --config-dir etc --state-dir var --listen 127.0.0.1 --s3-port {s3} --peer-port {peer} --admin-port {admin}", self.name))
+        let [s3, peer, admin, metrics] = self.ports.each_ref().map(|port| port.address().port());
+        self.command(&format!("{words} --name {} --config-dir etc --state-dir var --listen 127.0.0.1 --s3-port {s3} --peer-port {peer} --admin-port {admin} --metrics-address 127.0.0.1:{metrics}", self.name))
     }
 
     /// Replaces text in the config file.
@@ -131,10 +131,13 @@ impl Machine {
             .collect()
     }
 
-    /// Sets up a cluster of this one machine, and returns its access key.
+    /// Sets up a cluster of this one machine, and returns its access key. It serves plain HTTP, as [`Client`] needs,
+    /// unless `flags` has `--tls`.
     pub fn init(&self, flags: &str) -> [String; 2] {
-        let output =
-            tools::succeed(&mut self.setup(format!("init --address 127.0.0.1 --nodes 1 {flags}").trim()));
+        let scheme = if flags.contains("--tls") { "" } else { "--no-tls " };
+        let output = tools::succeed(
+            &mut self.setup(format!("init --address 127.0.0.1 --nodes 1 {scheme}{flags}").trim()),
+        );
         let printed = String::from_utf8(output.stdout).unwrap();
         ["AWS_ACCESS_KEY_ID=", "AWS_SECRET_ACCESS_KEY="].map(|name| {
             printed
@@ -153,7 +156,7 @@ impl Machine {
     /// The sum of the series of a metric, or 0 if it has none.
     pub async fn metric(&self, name: &str) -> f64 {
         let http = HttpClient::builder(TokioExecutor::new()).build_http::<Empty<Bytes>>();
-        let url = format!("http://{}/metrics", self.ports[0].address());
+        let url = format!("http://{}/metrics", self.ports[3].address());
         let response = wait::within("the metrics", PATIENCE, http.get(url.parse().unwrap()))
             .await
             .unwrap();

@@ -7,10 +7,13 @@
     reason = "tests fail by panicking"
 )]
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::process::Command;
 use std::time::Duration;
 
-use cluster_tests::tools::{assert_same_tree, command, find_or_skip, succeed_within};
+use cluster_tests::machine::Machine;
+use cluster_tests::tools::{assert_same_tree, command, find_or_skip, succeed, succeed_within};
 use cluster_tests::trial::strike::POWER_CUT;
 use cluster_tests::{Cluster, Disk, Node, Rng, Trial, console, cut};
 use cluster_tests_powercut::CutPolicy;
@@ -78,6 +81,50 @@ async fn aws_cli_uploads_moves_and_downloads() {
     }
     assert_same_tree(&home.join("in"), &home.join("out"));
     cluster.assert_no_orphans().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn init_serves_tls_to_the_clients_that_it_sets_up() {
+    let Some(aws) = find_or_skip("init_serves_tls_to_the_clients_that_it_sets_up", "aws") else {
+        return;
+    };
+    let mut machine = Machine::new("node-1");
+    let output = succeed(&mut machine.setup("init --address 127.0.0.1 --nodes 1 --console"));
+    let printed = String::from_utf8(output.stdout).unwrap();
+    let variables: BTreeMap<_, _> = printed
+        .lines()
+        .map(|line| line.split_once('=').unwrap())
+        .collect();
+    let endpoint = variables["AWS_ENDPOINT_URL"];
+    assert_eq!(endpoint, format!("https://{}", machine.ports[0].address()));
+    machine.serve();
+    machine.until_healthy().await;
+
+    let home = machine.path("client");
+    fs::create_dir_all(home.join("in")).unwrap();
+    fs::write(home.join("in/scan"), "content").unwrap();
+    for line in ["mb s3://archive", "sync in s3://archive", "sync s3://archive out"] {
+        let mut run = command(&aws, &home);
+        run.current_dir(&home).envs(&variables);
+        run.args(["--endpoint-url", endpoint, "s3"]).args(line.split(' '));
+        succeed_within(&mut run, Duration::from_secs(50));
+    }
+    assert_same_tree(&home.join("in"), &home.join("out"));
+
+    let get = |path: &str| {
+        let mut curl = Command::new("curl");
+        curl.args([
+            "--noproxy",
+            "*",
+            "--location",
+            "--cacert",
+            variables["AWS_CA_BUNDLE"],
+        ]);
+        String::from_utf8(succeed(curl.arg(format!("{endpoint}{path}"))).stdout).unwrap()
+    };
+    assert!(get("/ui/").contains("password"));
+    assert!(!get("/metrics").contains("s3o_build_info"));
+    assert_eq!(machine.metric("s3o_build_info").await, 1.0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -85,6 +85,8 @@ pub(crate) struct Holdfast {
     begun: Instant,
     /// Where it serves S3.
     pub(crate) address: SocketAddr,
+    /// Where it serves metrics.
+    pub(crate) metrics_address: SocketAddr,
     /// From start of the process until it was ready.
     pub(crate) ready_after: Duration,
 }
@@ -186,6 +188,7 @@ impl Holdfast {
         Ok(Holdfast {
             process,
             address,
+            metrics_address: address,
             begun,
             ready_after: Duration::ZERO,
         })
@@ -208,7 +211,7 @@ impl Holdfast {
 
     /// A metric that has one series; `None` where the node does not say it.
     pub(crate) fn metric(&self, name: &str) -> Option<f64> {
-        let page = page(self.address, "/metrics")?;
+        let page = page(self.metrics_address, "/metrics")?;
         let line = page
             .lines()
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
@@ -217,7 +220,7 @@ impl Holdfast {
 
     /// The sum of all series of a metric that has labels.
     pub(crate) fn metric_sum(&self, name: &str) -> f64 {
-        let page = page(self.address, "/metrics").unwrap_or_default();
+        let page = page(self.metrics_address, "/metrics").unwrap_or_default();
         let series = page
             .lines()
             .filter_map(|line| line.strip_prefix(name)?.strip_prefix('{'));

@@ -96,7 +96,7 @@ pub(crate) struct SiteArgs {
     /// This site's S3 URL, as the other site reaches it.
     #[arg(long, value_name = "URL")]
     endpoint: String,
-    /// The CA of that URL. Defaults to the cluster's after `init --tls`, and otherwise to the public ones.
+    /// The CA of that URL. Defaults to the cluster's if S3 uses the certificate from `init`, and otherwise to the public ones.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
     /// How long this site, as the standby, keeps what the primary removes; 7d for a new pair.

@@ -11,13 +11,13 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
     ),
     (
         "serve",
-        "Run a single node in a directory, for local clients",
-        "./data --address 127.0.0.1:9000",
+        "Run a single node in a directory, for clients on other machines too",
+        "./data --address :9000",
     ),
     (
         "init",
         "Start a cluster with TLS and the console",
-        "--address 10.0.0.11 --tls --console",
+        "--address 10.0.0.11 --console",
     ),
     (
         "init",

@@ -1,4 +1,6 @@
 //! The three-node cluster that `holdfast init` and `holdfast join` set up, with its configuration unchanged.
+//!
+//! It serves plain HTTP, like the servers that it is compared with.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -37,6 +39,8 @@ pub(super) struct Machine {
     pub(super) name: String,
     s3: SocketAddr,
     admin: SocketAddr,
+    /// `None` for a baseline of release 0.7.0 or earlier, which has plain HTTP and metrics on the S3 port by default.
+    metrics: Option<SocketAddr>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,13 +65,16 @@ impl InitCluster {
         if folder.exists() {
             fs::remove_dir_all(&folder)?;
         }
-        let addresses: [SocketAddr; 9] = free_addresses()?;
+        let help = Command::new(binary).args(["init", "--help"]).output()?;
+        let has_metrics_option = String::from_utf8_lossy(&help.stdout).contains("--metrics-address");
+        let addresses: [SocketAddr; 12] = free_addresses()?;
         let machines = [0, 1, 2].map(|number: usize| Machine {
             folder: folder.join(name(number)),
             name: name(number),
             s3: addresses[number],
             peer: addresses[3 + number],
             admin: addresses[6 + number],
+            metrics: has_metrics_option.then_some(addresses[9 + number]),
         });
         let signer = set_up(binary, &machines)?;
         let mut nodes = Vec::new();
@@ -172,7 +179,9 @@ impl Machine {
     }
 
     fn serve(&self, command: Command) -> Result<Holdfast, SuiteError> {
-        Ok(Holdfast::serve(command, &self.config(), &self.folder, self.s3)?)
+        let mut node = Holdfast::serve(command, &self.config(), &self.folder, self.s3)?;
+        node.metrics_address = self.metrics.unwrap_or(self.s3);
+        Ok(node)
     }
 
     /// Starts `holdfast init` or `holdfast join`.
@@ -186,6 +195,9 @@ impl Machine {
         command.arg("--s3-port").arg(self.s3.port().to_string());
         command.arg("--peer-port").arg(self.peer.port().to_string());
         command.arg("--admin-port").arg(self.admin.port().to_string());
+        if let Some(address) = self.metrics {
+            command.arg("--metrics-address").arg(address.to_string());
+        }
         command.stdout(File::create(self.folder.join("setup.out"))?);
         command.stderr(File::create(self.folder.join("setup.log"))?);
         Ok(Process(command.spawn()?))
@@ -203,7 +215,9 @@ impl Machine {
 /// Writes the nodes' configurations, and returns a signer with the S3 key that `init` prints.
 fn set_up(binary: &Path, machines: &[Machine; 3]) -> Result<Presigner, SuiteError> {
     let [first, others @ ..] = machines;
-    let mut processes = vec![first.spawn_setup(binary, &["init"])?];
+    let mut init = vec!["init"];
+    init.extend(first.metrics.map(|_| "--no-tls"));
+    let mut processes = vec![first.spawn_setup(binary, &init)?];
     let invitations = wait::blocking(LIMIT, POLL, || {
         let printed = first.read("setup.out");
         (join_arguments(&printed).len() == others.len()).then_some(printed)

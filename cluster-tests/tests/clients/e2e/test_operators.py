@@ -6,7 +6,7 @@ import re
 import pytest
 from browser import expect
 from cluster import Cluster, Key, unique
-from processes import eventually, serving, succeed
+from processes import eventually, free_port, serving, succeed
 
 PASSWORD = "password-of-the-console"
 
@@ -14,7 +14,7 @@ PASSWORD = "password-of-the-console"
 def machine_options(name, folder, port):
     return [f"--name={name}", "--address=127.0.0.1", "--listen=127.0.0.1", f"--config-dir={folder / 'etc'}",
             f"--state-dir={folder / 'state'}", f"--s3-port={port}", f"--peer-port={port + 100}",
-            f"--admin-port={port + 200}"]
+            f"--admin-port={port + 200}", f"--metrics-address=127.0.0.1:{free_port()}"]
 
 
 class Machine(Cluster):
@@ -30,7 +30,8 @@ class Machine(Cluster):
 def cluster(request, tmp_path):
     """Each test gets its own node, because most change its backends or members."""
     machine = Machine(request.config.option.holdfast, tmp_path, 1)
-    printed = succeed([machine.binary, "init", "--nodes=1", *machine_options("one", tmp_path, machine.port)])
+    printed = succeed([machine.binary, "init", "--nodes=1", "--no-tls",
+                       *machine_options("one", tmp_path, machine.port)])
     variables = dict(line.split("=", 1) for line in printed.splitlines())
     machine.root = Key(variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"])
     (tmp_path / "old").mkdir()

@@ -46,18 +46,23 @@ def write_kit(host: Host) -> None:
     host.run(*Section("recovery", "Write a recovery kit").steps)
 
 
-def create_cluster(network: Network) -> list[Host]:
+def create_cluster(network: Network, is_earlier_release: bool = False) -> list[Host]:
     """Leaves the bucket `photos` with twelve objects, and aws-cli set up on the first machine."""
     hosts = [Host(network, number) for number in (1, 2, 3)]
     first = hosts[0]
     section = Section("cluster", "Create the cluster")
     init, join, start = section.steps
+    samples = section.samples
+    if is_earlier_release:
+        # Up to 0.7.0, `init` needs this flag for TLS, and prints less.
+        init = init._replace(command=f"{init.command.replace(' --tls', '')} --tls")
+        samples = ["AWS_SECRET_ACCESS_KEY=..."]
     founder = Terminal(first, init)
     tokens = re.findall(r"hfinit-\S+", founder.expect(init.sample))
     joins = [Terminal(host, join.fill("hfinit-...", token)) for host, token in zip(hosts[1:], tokens, strict=True)]
     for terminal in *joins, founder:
         terminal.finish()
-    printed = founder.expect(*section.samples)
+    printed = founder.expect(*samples)
     for host in hosts:
         host.run(start)
     await_health(first, Section("cluster", "Read the status"))
@@ -234,7 +239,7 @@ def test_upgrade(network: Network) -> None:
     """Without HOLDFAST_EARLIER_BINARY, the steps install the same release again."""
     release = network.binary
     network.binary = os.environ.get("HOLDFAST_EARLIER_BINARY", release)
-    hosts = create_cluster(network)
+    hosts = create_cluster(network, is_earlier_release=network.binary != release)
     first = hosts[0]
     first.run(*Section("upgrades", "Prepare").steps)
     restart, status = split_lines(*Section("upgrades", "Upgrade each node").steps)
@@ -250,7 +255,7 @@ def test_upgrade(network: Network) -> None:
 
 def create_site(network: Network, number: int, name: str) -> Host:
     host = Host(network, number)
-    printed = host.run(Step(f"holdfast init --nodes 1 --tls --address {name}; systemctl start holdfast"))
+    printed = host.run(Step(f"holdfast init --nodes 1 --address {name}; systemctl start holdfast"))
     host.run(Step("export AWS_DEFAULT_REGION=us-east-1 " + " ".join(re.findall(r"AWS_\w+=\S+", printed))))
     return host
 

@@ -47,7 +47,7 @@ const DOCUMENTS: [(&str, &str, &str, &str); 5] = [
 async fn founded() -> ([Machine; 3], [String; 2]) {
     let machines = ["one", "two", "three"].map(Machine::new);
     let log = machines[0].path("init.log");
-    let mut init = tools::start(&mut machines[0].setup("init --address 127.0.0.1"), &log);
+    let mut init = tools::start(&mut machines[0].setup("init --address 127.0.0.1 --no-tls"), &log);
     let printed = |start: &str| {
         fs::read_to_string(&log)
             .unwrap()

@@ -252,7 +252,7 @@ async fn a_whole_file_with_a_silent_node_disk_founds_no_cluster() {
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_tls_and_the_console_follow_a_join_and_a_shut_out() {
     let mut first = Machine::new("node-1");
-    first.init("--tls --console");
+    tools::succeed(&mut first.setup("init --address 127.0.0.1 --nodes 1 --console"));
     let previous = first.path("etc/keys/previous.key");
     fs::copy(first.path("etc/keys/cluster.secret"), &previous).unwrap();
     first.configure(

@@ -18,11 +18,14 @@ use node_crypto::keys::held;
 use node_server::pki::{Authority, Existing, Subject, write_file};
 use rustix::process::geteuid;
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 use super::{Error, Machine, variables};
 
 /// The configuration that the package installs. It is overwritten without a copy.
 const SAMPLE: &str = include_str!("../../../../deploy/package/config.yaml");
+/// The SHA-256 of the sample of release 0.7.0, which an upgrade leaves in place.
+const EARLIER_SAMPLE: &str = "b3bfbc5cce8db8fbd0c916a42a7f8e40e881f152114055a4944a1f378f85fbf9";
 const HEADER: &str = "\
 # The keys of this node. Check a change with `holdfast config check FILE`, and apply it with
 # `systemctl reload holdfast`. For backends, users and the other cluster settings, run `holdfast admin cluster settings edit`.
@@ -66,6 +69,10 @@ fn check_empty(folder: &Path) -> Result<(), Error> {
     Ok(())
 }
 
+fn is_sample(config: &[u8]) -> bool {
+    config == SAMPLE.as_bytes() || hex::encode(Sha256::digest(config)) == EARLIER_SAMPLE
+}
+
 fn in_use(path: &Path) -> Error {
     format!(
         "{} exists, so this machine may belong to a cluster; if not, move it away",
@@ -103,7 +110,7 @@ impl Machine {
 
     pub(super) fn check_unconfigured(&self) -> Result<(), Error> {
         check_empty(&self.config_dir.join("keys"))?;
-        if fs::read(self.config_file()).is_ok_and(|text| text != SAMPLE.as_bytes()) {
+        if fs::read(self.config_file()).is_ok_and(|text| !is_sample(&text)) {
             return Err(in_use(&self.config_file()));
         }
         Ok(())
@@ -126,6 +133,7 @@ impl Machine {
         {
             return Err("--s3-port, --peer-port and --admin-port must differ".into());
         }
+        self.metrics_listener()?;
         let metadata = absolute(self.state_dir.join("metadata"))?;
         member.check()?;
         if member
@@ -215,6 +223,7 @@ impl Machine {
             .clone()
             .map_or_else(|| self.inherited(member, bundle), Ok)?;
         self.configure(&mut config, member, bundle)?;
+        self.apply_metrics_option(&mut config);
         if earlier.as_ref() != Some(&config) {
             self.write_config(&config)?;
         }
@@ -228,6 +237,7 @@ impl Machine {
     /// The other machine's node keys, with this machine's listeners and data directory.
     fn inherited(&self, member: &Member, bundle: &Bundle) -> Result<Value, Error> {
         let mut config = bundle.node_keys.clone();
+        self.inherit_metrics_listener(&mut config)?;
         set(
             &mut config,
             "data_dir",

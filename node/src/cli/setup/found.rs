@@ -80,21 +80,30 @@ pub(super) fn found(arguments: &InitArgs) -> Result<(), Error> {
          holdfast: the secret key below is not shown again",
         machine.config_file().display()
     );
-    let scheme = if arguments.tls { "https" } else { "http" };
+    let scheme = if arguments.serves_tls() { "https" } else { "http" };
     let endpoint = format!("{scheme}://{}:{}", arguments.address, machine.s3_port);
     if let Some(password) = bundle.node_keys["ui"]["admin_secret"].as_str() {
         eprintln!(
             "holdfast: the console is at {endpoint}/ui/, with the login admin and the password {password}"
         );
     }
-    if arguments.tls {
+    eprintln!(
+        "holdfast: export the variables below, and run `aws --endpoint-url $AWS_ENDPOINT_URL s3 ls`; without that \
+         option, older versions of aws-cli send their requests to Amazon"
+    );
+    if arguments.serves_tls() {
+        eprintln!(
+            "holdfast: other users and machines need a copy of the file in AWS_CA_BUNDLE, which is no secret"
+        );
         write_line(&format!(
             "AWS_CA_BUNDLE={}",
             machine.key_path(CA_CERTIFICATE)?.display()
         ))?;
     }
+    // Without a region, aws-cli 2 first asks for that of an EC2 instance.
     Ok(write_line(&format!(
-        "AWS_ENDPOINT_URL={endpoint}\nAWS_ACCESS_KEY_ID={access_key}\nAWS_SECRET_ACCESS_KEY={secret_key}"
+        "AWS_ENDPOINT_URL={endpoint}\nAWS_ACCESS_KEY_ID={access_key}\nAWS_SECRET_ACCESS_KEY={secret_key}\n\
+         AWS_DEFAULT_REGION=us-east-1"
     ))?)
 }
 
@@ -109,7 +118,8 @@ fn new_bundle(arguments: &InitArgs) -> Result<Bundle, Error> {
             .files
             .insert(name.to_owned(), BASE64_STANDARD.encode(random::<32>()?));
     }
-    if arguments.tls {
+    node_config::merge(&mut bundle.node_keys, &arguments.machine.founding_metrics_keys()?);
+    if arguments.serves_tls() {
         bundle.node_keys["server"]["tls"] = json!({});
     }
     if arguments.console {

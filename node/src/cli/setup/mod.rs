@@ -3,9 +3,10 @@
 mod files;
 mod found;
 mod join;
+mod metrics_listener;
 mod variables;
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 
@@ -31,14 +32,17 @@ pub(super) struct InitArgs {
     /// How long the other machines have to join.
     #[arg(long, value_name = "TIME", default_value = "30m", value_parser = parse_duration)]
     wait: Duration,
-    /// Serve S3 over HTTPS, with certificates from the cluster's CA.
+    /// Serve S3 and the console over HTTPS, with certificates from the cluster's CA. This is the default.
     #[arg(long)]
     tls: bool,
+    /// Serve S3 and the console over plain HTTP, such as behind a proxy that terminates TLS.
+    #[arg(long, conflicts_with = "tls")]
+    no_tls: bool,
     /// Serve the web console, and print its login.
     #[arg(long)]
     console: bool,
     /// Do not create a cluster: set this machine up from a recovery kit, for `restore` or `rebuild`.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "wait", "tls", "console", "disk", "zone"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "wait", "tls", "no_tls", "console", "disk", "zone"])]
     kit: Option<PathBuf>,
     /// With --kit: the new address of another machine. Can be repeated.
     #[arg(long, value_name = "NAME=HOST:PORT", requires = "kit", value_parser = peer)]
@@ -94,6 +98,11 @@ struct Machine {
     /// Port for `holdfast admin`.
     #[arg(long, value_name = "PORT", default_value_t = 9200)]
     admin_port: u16,
+    /// Address for metrics, without TLS or a login.
+    ///
+    /// A new cluster defaults to loopback, 100 above --admin-port: 127.0.0.1:9300. Other machines follow their cluster.
+    #[arg(long, value_name = "IP:PORT")]
+    metrics_address: Option<SocketAddr>,
 }
 
 fn host(text: &str) -> Result<String, &'static str> {
@@ -113,6 +122,12 @@ fn peer(text: &str) -> Result<(String, String), Error> {
 
 fn runtime() -> std::io::Result<raft_time::host::Runtime> {
     raft_time::host::Runtime::build(tokio::runtime::Builder::new_current_thread().enable_all())
+}
+
+impl InitArgs {
+    fn serves_tls(&self) -> bool {
+        self.tls || !self.no_tls
+    }
 }
 
 impl Machine {
