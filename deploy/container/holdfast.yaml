@@ -1,6 +1,10 @@
 # The default configuration of all three nodes in compose.yaml. A new cluster should use protected.yaml instead.
 node_name: ${NODE_NAME}
 
+# Metrics need no login, so they stay off the S3 port. compose.yaml does not publish this one.
+metrics:
+  address: ":9300"
+
 cluster:
   peers:
     - {name: node-1, addr: "node-1:9100"}

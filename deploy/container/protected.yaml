@@ -1,6 +1,10 @@
 # holdfast.yaml with history, metadata backups and scrubbing. Select it with HOLDFAST_COMPOSE_CONFIG=protected.yaml.
 node_name: ${NODE_NAME}
 
+# Metrics need no login, so they stay off the S3 port. compose.yaml does not publish this one.
+metrics:
+  address: ":9300"
+
 cluster:
   peers:
     - {name: node-1, addr: "node-1:9100"}

@@ -6,6 +6,10 @@
 server:
   listen_addr: ":9000"
 
+# Metrics need no login, so they stay off the S3 port. For a Prometheus elsewhere, use a private address.
+metrics:
+  address: "127.0.0.1:9300"
+
 data_dir: /var/lib/holdfast/metadata
 
 # With `pack`, two providers would fill up first, and the third could not hold both replicas.

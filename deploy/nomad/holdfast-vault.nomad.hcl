@@ -34,6 +34,12 @@ variable "service_provider" {
   default     = "nomad"
 }
 
+variable "metrics_address" {
+  description = "Where each node serves metrics, which need no login. If empty, every S3 client can read them on the S3 port."
+  type        = string
+  default     = "127.0.0.1:9300"
+}
+
 # Set the next three for a new cluster. They are empty by default, so that this job keeps the settings of an existing one.
 # After an upgrade, finalize it before you set them.
 variable "history_window" {
@@ -205,6 +211,11 @@ data_dir: /var/lib/holdfast/metadata
 server:
   listen_addr: "{{ env "NOMAD_ADDR_s3" }}"
   shutdown_delay: 5s
+{{- if "${var.metrics_address}" }}
+
+metrics:
+  address: "${var.metrics_address}"
+{{- end }}
 
 cluster:
   peer_addr: "{{ env "NOMAD_ADDR_peers" }}"

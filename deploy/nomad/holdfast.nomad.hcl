@@ -44,6 +44,12 @@
 #
 # To use Vault, replace `with nomadVar …` with `with secret "secret/data/holdfast"`, and `.` with `.Data.data`.
 
+variable "metrics_address" {
+  description = "Where each node serves metrics, which need no login. If empty, every S3 client can read them on the S3 port."
+  type        = string
+  default     = "127.0.0.1:9300"
+}
+
 # Both are empty by default, so that this job keeps the settings of an existing cluster.
 variable "restore_window" {
   description = "How far back a metadata backup restores every object, such as 24h. If empty, there are no backups."
@@ -154,6 +160,11 @@ node_name: node-{{ env "NOMAD_ALLOC_INDEX" }}
 server:
   listen_addr: ":9000"
   shutdown_delay: 5s
+{{- if "${var.metrics_address}" }}
+
+metrics:
+  address: "${var.metrics_address}"
+{{- end }}
 
 data_dir: /var/lib/holdfast/metadata
 

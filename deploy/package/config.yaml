@@ -11,6 +11,10 @@ server:
   #   cert_file: /etc/holdfast/tls.crt
   #   key_file: /etc/holdfast/tls.key
 
+# Metrics need no login, so they stay off the S3 port. For a Prometheus elsewhere, use a private address.
+metrics:
+  address: "127.0.0.1:9300"
+
 backends:
   - name: disk
     path: /var/lib/holdfast/objects
@@ -37,7 +41,8 @@ buckets:
       - access_key_id: ${BUCKET_ACCESS_KEY}
         secret_access_key: ${BUCKET_SECRET_KEY}
 
-# Metadata backups go to the backends. A restore needs /var/lib/holdfast/metadata/cluster.secret: keep a copy elsewhere.
+# Metadata backups go to the backends. A restore needs /var/lib/holdfast/cluster-secret. In case this machine is lost,
+# keep the file from `holdfast admin backups recovery-kit` elsewhere.
 backup:
   enabled: true
   # How far back deleted objects can be restored.

@@ -11,5 +11,5 @@ scrape_configs:
   # The rules select this job name. Leave honor_labels off: some metrics have a `job` label of their own.
   - job_name: holdfast
     static_configs:
-      # Every node, not the load balancer. Use the port of `metrics.address` if that is set.
-      - targets: ["10.0.0.11:9000", "10.0.0.12:9000", "10.0.0.13:9000"]
+      # Every node, not the load balancer. Use `metrics.address`, or the S3 port if that is not set.
+      - targets: ["10.0.0.11:9300", "10.0.0.12:9300", "10.0.0.13:9300"]

@@ -10,6 +10,10 @@ server:
   # Keep serving this long after SIGTERM, while load balancers take the node out of rotation.
   shutdown_delay: 5s
 
+# Metrics need no login, so they stay off the S3 port. Open this port only to Prometheus.
+metrics:
+  address: ":9300"
+
 # Metadata. Use a local disk with fast fsync.
 data_dir: /var/lib/holdfast/metadata
 

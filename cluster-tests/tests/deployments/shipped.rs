@@ -85,7 +85,7 @@ impl Machines {
 
     /// A configuration with this machine's addresses and folders in the place of those that it ships with.
     fn installed(&self, machine: usize, yaml: &str) -> String {
-        let mut yaml = yaml.to_owned();
+        let mut yaml = yaml.replace("127.0.0.1:9300", ":9300");
         let mut replace = |from: &str, to: String| {
             assert_eq!(yaml.matches(from).count(), 1, "{from:?} in\n{yaml}");
             yaml = yaml.replace(from, &to);
@@ -96,6 +96,7 @@ impl Machines {
         replace("\":9000\"", format!("\"{}\"", self.s3[machine].address()));
         replace("\":9100\"", format!("\"{}\"", self.peers[machine].address()));
         replace("\":9200\"", format!("\"{}\"", self.admins[machine].address()));
+        replace("\":9300\"", "\"127.0.0.1:0\"".to_owned());
         let data = self.own(machine, "data");
         replace(
             "/var/lib/holdfast/metadata",

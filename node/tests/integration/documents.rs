@@ -95,6 +95,7 @@ impl Root {
             text = text.replace(place, &format!("{}{place}", self.0.path().display()));
         }
         text.replace("\":9000\"", "\"127.0.0.1:0\"")
+            .replace("127.0.0.1:9300", "127.0.0.1:0")
     }
 
     fn shell(&self, script: &str) -> Command {

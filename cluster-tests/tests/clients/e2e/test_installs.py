@@ -28,6 +28,7 @@ def init(site: Installation) -> None:
     site.backends = {site.add_machine("node-1").state / "objects"}
     printed = dict(re.findall(r"(\w+)=(.*)", site.init("--nodes=1")))
     site.key = Key(printed["AWS_ACCESS_KEY_ID"], printed["AWS_SECRET_ACCESS_KEY"])
+    site.scheme = "https"
 
 
 def demo(site: Installation) -> None:
@@ -60,7 +61,8 @@ def image(site: Installation) -> None:
     # Stands in for the container's port mapping.
     wrapper = site.folder / "bin/holdfast"
     wrapper.unlink()
-    wrapper.write_text(f'#!/bin/sh\nexec "{site.binary}" "$@" --address {machine.address()}\n')
+    wrapper.write_text(f'#!/bin/sh\n[ "$1 $2 $3" = "serve --address :9000" ] || exit 2\nshift 3\n'
+                       f'exec "{site.binary}" serve --address {machine.address()} "$@"\n')
     wrapper.chmod(0o755)
 
 
@@ -242,4 +244,13 @@ RELEASED: dict[str, Callable[[], str]] = {
 @pytest.mark.parametrize("name", RELEASED)
 def test_released_variables_give_unchanged_settings(name: str) -> None:
     released = read(f"cluster-tests/golden/installs-0.5.0/{name}.yaml")
-    assert yaml.safe_load(RELEASED[name]()) == yaml.safe_load(released)
+    config = yaml.safe_load(RELEASED[name]())
+    # A node key, which the cluster does not store.
+    assert config.pop("metrics").keys() == {"address"}
+    assert config == yaml.safe_load(released)
+
+
+@pytest.mark.parametrize(("name", "job"), [("nomad", NOMAD_JOB), ("nomad-vault", VAULT_JOB)])
+def test_nomad_job_can_keep_metrics_on_the_s3_port(name: str, job: str) -> None:
+    released = read(f"cluster-tests/golden/installs-0.5.0/{name}.yaml")
+    assert yaml.safe_load(nomad_config(job, {"metrics_address": ""})) == yaml.safe_load(released)

@@ -13,6 +13,8 @@ const OBJECTS: usize = 6;
 async fn start(stores: &[Store]) -> (Node, Client) {
     let mut node = Node::prepare(&NodeConfig::default());
     let mut config = EXAMPLE
+        // The harness reads them on the S3 port.
+        .replace("metrics:\n  address: \"127.0.0.1:9300\"\n", "")
         .replace(":9000", &node.address().to_string())
         .replace("my-bucket", BUCKET)
         .replace("/var/lib/holdfast/metadata", node.data_dir().to_str().unwrap())

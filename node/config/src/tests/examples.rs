@@ -121,6 +121,24 @@ fn samples_have_the_protection_of_init() {
 }
 
 #[test]
+fn shipped_files_keep_metrics_off_the_s3_port() {
+    let mut samples = vec![
+        manifest_sample(),
+        read("deploy/container/holdfast.yaml"),
+        read("deploy/package/config.yaml"),
+        read("deploy/three-nodes/node-1.yaml"),
+        nomad_sample("deploy/nomad/holdfast.nomad.hcl"),
+        nomad_sample("deploy/nomad/holdfast-vault.nomad.hcl"),
+    ];
+    for entry in fs::read_dir(repository().join("deploy/examples")).unwrap() {
+        samples.push(fs::read_to_string(entry.unwrap().path()).unwrap());
+    }
+    for yaml in samples {
+        assert!(keys_in(&yaml)["metrics"]["address"].is_string(), "{yaml}");
+    }
+}
+
+#[test]
 fn compose_configurations_differ_only_in_protection() {
     let mut expected = keys_in(&read("deploy/container/holdfast.yaml"));
     crate::merge(&mut expected, &Protection::recommended().into_file());
