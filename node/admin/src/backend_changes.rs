@@ -86,7 +86,7 @@ impl AdminService {
                 found => found?,
             };
             let view = self.metadata.local();
-            let backs_up = self.config.lock().node.backup.enabled;
+            let backs_up = self.backup_config().enabled;
             let is_needed = backend.holds.replicas > 0
                 || self.metadata.handle().has_diverged_node()
                 || (backs_up && Position::read(&view).map_err(fault)?.needs(backend.id))

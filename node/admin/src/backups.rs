@@ -6,7 +6,9 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use node_cluster::backup::BackupError;
 use node_cluster::backup::position::JOB;
+use node_cluster::settings::default_protection::backup_in_effect;
 use node_common::audit;
+use node_config::BackupConfig;
 use node_server::lifecycle::chain;
 use raft_types::commands::{ControlJob, JobChange};
 use raft_types::current::{Command, Feature};
@@ -22,6 +24,12 @@ fn failed(error: BackupError) -> Error {
 }
 
 impl AdminService {
+    /// This node's backup keys, as they apply at the cluster's feature level.
+    pub(crate) fn backup_config(&self) -> BackupConfig {
+        let view = self.metadata.local();
+        backup_in_effect(&self.config.lock().node.backup, &view)
+    }
+
     pub(crate) async fn back_up(
         &self,
         admin: &Admin,
@@ -40,7 +48,7 @@ impl AdminService {
 
     /// Requests that the leader write a snapshot of the automatic backups.
     pub(crate) async fn request_snapshot(&self, admin: &Admin, action: JobAction) -> Result<(), Error> {
-        if action != JobAction::Run || !self.config.lock().node.backup.enabled {
+        if action != JobAction::Run || !self.backup_config().enabled {
             return Err(Error::Refused(
                 "automatic backups need backup.enabled: true, and cannot be paused".to_owned(),
             ));

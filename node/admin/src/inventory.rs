@@ -58,7 +58,7 @@ impl AdminService {
     /// Every key, what depends on it, and whether it is usable.
     pub(crate) async fn inventory(&self) -> Result<Vec<SecretEntry>, Error> {
         let masters = self.key_list(None).await?.master_keys;
-        let backups = self.config.lock().node.backup.clone();
+        let backups = self.backup_config();
         let retention = backups.retention.as_millis() as u64;
         let retained_since = backups
             .enabled

@@ -137,7 +137,7 @@ impl AdminService {
         let keys = Arc::clone(&self.keys);
         let mut reports = self.latest_reports().await?;
         reports.retain(|_, received| received.age < LIVE_WITHIN);
-        let backups = self.config.lock().node.backup.clone();
+        let backups = self.backup_config();
         let expiry_ms = self.metadata.expiry_now().timestamp().0;
         let list = self.query(move |tables| {
             let names = reports

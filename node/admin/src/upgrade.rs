@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use api_admin::port::{Admin, Error, LevelFeature, NodeLevels, Upgrade};
 use node_common::audit;
+use node_config::protection;
+use node_server::lifecycle::chain;
 use node_storage::node_report::NodeReport;
 use raft_machine::queries;
 use raft_types::commands::RaiseFeatureLevel;
@@ -18,7 +20,36 @@ use crate::service::{AdminService, RECENT, ReceivedReport, by_node, fault, is_re
 
 impl AdminService {
     pub(crate) async fn upgrade(&self) -> Result<Upgrade, Error> {
-        Ok(self.levels().await?.upgrade())
+        let mut upgrade = self.levels().await?.upgrade();
+        let level = Feature::DefaultProtection.since().0;
+        if upgrade.feature_level < level {
+            let turned_on = self.protection_to_come().into_iter();
+            upgrade
+                .features
+                .extend(turned_on.map(|what| LevelFeature { level, what }));
+            upgrade.features.sort_by_key(|feature| feature.level);
+        }
+        Ok(upgrade)
+    }
+
+    /// What `Feature::DefaultProtection` turns on in this cluster, with the costs. Status reports unreadable settings.
+    fn protection_to_come(&self) -> Vec<String> {
+        let config = self.config.lock().clone();
+        let Ok(settings) = self.agreement.with_default_protection(&config.cluster) else {
+            return Vec::new();
+        };
+        protection::turned_on(&settings, &config.node.backup)
+    }
+
+    /// Every node does this within moments. Doing it before the response lets the operator stop the cluster at once.
+    async fn store_given_values(&self) {
+        let own = self.config.lock().cluster.clone();
+        if let Err(error) = self.agreement.store_given_values(&own).await {
+            tracing::warn!(
+                error = chain(&error),
+                "cannot store this file's values in the settings; will retry"
+            );
+        }
     }
 
     /// Raises the feature level to the newest that any node supports, provided that all support it.
@@ -55,6 +86,9 @@ impl AdminService {
         match executed.map_err(|error| no_outcome(&error))? {
             Outcome::Done => {
                 audit!(INFO, "admin.upgrade.finalize", %admin, level = %levels.newest(), "admin raised the feature level");
+                if !levels.present.has(Feature::DefaultProtection) {
+                    Box::pin(self.store_given_values()).await;
+                }
                 self.upgrade().await
             }
             Outcome::Rejected(Rejection::LevelUnknownTo(node)) => Err(Error::Changed(format!(

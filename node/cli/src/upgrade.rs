@@ -26,10 +26,15 @@ impl UpgradeArgs {
         let Some(UpgradeCommand::Finalize) = self.command else {
             return form.write(&node.upgrade().await?, show);
         };
-        let before = node.upgrade().await?.feature_level;
+        let before = node.upgrade().await?;
         let upgrade = node.finalize_upgrade().await?;
         form.write(&upgrade, show)?;
-        eprintln!("holdfast: {}", summary(before, &upgrade));
+        eprintln!("holdfast: {}", summary(before.feature_level, &upgrade));
+        for feature in &before.features {
+            if feature.level <= upgrade.feature_level {
+                eprintln!("holdfast: now on: {}", feature.what);
+            }
+        }
         Ok(())
     }
 }

@@ -71,6 +71,12 @@ pub fn selects_event(pattern: &str, kind: EventKind) -> bool {
 }
 
 impl AutomationSettings {
+    /// The prefixes without a slash, each with the index of its rule. They match every bucket whose name starts with them.
+    pub fn open_prefixes(&self) -> impl Iterator<Item = (usize, &str)> {
+        let prefixes = self.rules.iter().map(|(prefix, _)| prefix.as_str());
+        prefixes.enumerate().filter(|(_, prefix)| !prefix.contains('/'))
+    }
+
     /// The endpoints that have no cursor in the queue yet, at feature level 5.
     pub fn unregistered(&self, queue: &EventQueueRecord) -> Vec<String> {
         let names = self.webhooks.iter().map(|webhook| &webhook.name);

@@ -4,7 +4,7 @@
 //!
 //! | Layer | Purpose |
 //! |---|---|
-//! | `protection` | The keys that protect a new installation, and what a configuration lacks of them |
+//! | `protection` | The keys that protect a new installation, what a configuration lacks of them, and the keys that it must not have |
 //! | `load` | Runs `parse` and then `build`, on files or on the settings that the cluster stores |
 //! | `build`, `places` | Builds the settings from a tree; checks rules over several keys, and directories |
 //! | `settings` | The typed result |

@@ -1,14 +1,15 @@
 //! The protection that a new installation gets: encryption, history, metadata backups and scrubbing.
 //!
-//! These keys are written into generated configurations. They are not defaults, which an upgrade would also apply to
-//! existing clusters.
+//! From feature level 11, all but encryption are on unless the configuration turns them off. Generated configurations
+//! still spell the keys out: removing them would turn history off in a cluster at a lower level.
 
 use std::time::Duration;
 
 use node_common::findings;
+use node_common::human::span;
 use serde_json::{Value as Json, json};
 
-use crate::{Config, EncryptionMode, Warning};
+use crate::{BackupConfig, ClusterSettings, Config, EncryptionMode, Problem, Problems, Warning};
 
 /// Configuration keys, by scope.
 #[derive(Debug)]
@@ -79,9 +80,82 @@ pub fn undecided_encryption(config: &Config) -> Option<Warning> {
     })
 }
 
+/// What feature level 11 turns on for these settings and backup keys, each with its cost and the key that declines.
+pub fn turned_on(settings: &ClusterSettings, backup: &BackupConfig) -> Vec<String> {
+    const MONTH: Duration = Duration::from_hours(30 * 24);
+    let length = |time: Duration| span(time.as_millis() as u64);
+    let former = settings.clone().without_default_protection();
+    let mut lines = Vec::new();
+    if settings.history_window != former.history_window {
+        lines.push(format!(
+            "history, which keeps deleted and overwritten objects on the backends for {} (off: `history.window: 0s`)",
+            length(settings.history_window)
+        ));
+    }
+    if backup.is_enabled_by_default {
+        lines.push(format!(
+            "metadata backups, with up to {} PUTs and as many GETs for each of {} copies in a busy month, fewer under a \
+             request budget (off: `backup.enabled: false` on every node)",
+            MONTH.as_secs() / backup.log_interval.as_secs().max(1),
+            backup.copies
+        ));
+    }
+    if backup.enabled && backup.has_default_window {
+        lines.push(format!(
+            "a restore window, which keeps deleted data on the backends for {}, at the same time as history (off: \
+             `backup.restore_window: 0s` on every node)",
+            length(backup.restore_window)
+        ));
+    }
+    if let Some(interval) = settings.maintenance.scrub.interval
+        && settings.maintenance.scrub != former.maintenance.scrub
+    {
+        let amount = match settings.background.scrub_period {
+            Some(period) => format!("every replica once in {}", length(period)),
+            None => format!(
+                "{} blobs every {}",
+                settings.maintenance.scrub.batch_size,
+                length(interval)
+            ),
+        };
+        lines.push(format!(
+            "scrubbing, which reads {amount}, by default only a sample where egress may be billed (off: \
+             `integrity.enabled: false`)"
+        ));
+    }
+    lines
+}
+
+/// Refuses the keys that lose data, and that are valid only so that existing clusters start.
+///
+/// # Errors
+/// A lifecycle prefix matches several buckets, or a database server is named and `data_dir` is not.
+pub fn refuse_hazards(config: &Config) -> Result<(), Problems> {
+    let file = &config.cluster.file;
+    let mut problems = Vec::new();
+    if let Some(warning) = &file.data_dir_warning {
+        problems.push(Problem::new(warning.path.clone(), warning.message.clone()));
+    }
+    // The rules of managed settings are no fault of a file that lacks them.
+    if !file.saved.is_founded || file.cluster_keys["lifecycle"]["rules"].is_array() {
+        for (index, _) in config.cluster.automation.open_prefixes() {
+            problems.push(Problem::new(
+                format!("lifecycle.rules[{index}].prefix"),
+                "has no slash, so it would expire every bucket whose name starts with it; write `BUCKET/`, with one \
+                 rule for each bucket",
+            ));
+        }
+    }
+    Problems::of(problems).map_or(Ok(()), Err)
+}
+
 /// Why this configuration must not create a cluster. A file without `data_dir` may be that of a program that Holdfast
-/// replaces, which must start unchanged.
+/// replaces, which need not decide on encryption.
 pub fn founding_refusal(config: &Config) -> Option<String> {
+    if let Err(problems) = refuse_hazards(config) {
+        let reasons = Vec::from_iter(problems.iter().map(ToString::to_string));
+        return Some(format!("no cluster was created: {}", reasons.join("; ")));
+    }
     let has_data_dir = config.cluster.file.node_keys.get("data_dir").is_some();
     let warning = undecided_encryption(config).filter(|_| has_data_dir)?;
     Some(format!("no cluster was created: {warning}"))

@@ -62,7 +62,11 @@ impl RollbackCheck<'_> {
                 access: self.access.clone(),
             });
         }
-        if self.agreement.fingerprint(stored) == self.agreement.fingerprint(file) {
+        if self
+            .agreement
+            .at_level(file)
+            .is_ok_and(|file| self.agreement.fingerprint(stored) == self.agreement.fingerprint(&file))
+        {
             return locations;
         }
         let mut access = self.access.clone();

@@ -271,12 +271,19 @@ impl Lifecycle for RunningNode {
         settings: &'a ClusterSettings,
     ) -> BoxFuture<'a, Result<(), ReconfigureError>> {
         async move {
-            if settings.file.is_managed() != self.config.lock().cluster.file.is_managed() {
-return Err(ReconfigureError("adding or removing cluster.settings_file needs a restart".to_owned()));
-}
-let agreed = self.settings.offer(settings).await;
-if agreed.is_ok() { self.config.lock().cluster = settings.clone(); }
-match agreed {
+            let loaded = Arc::clone(&self.config.lock().cluster.file);
+            if settings.file.is_managed() != loaded.is_managed() {
+                let why = "adding or removing cluster.settings_file needs a restart";
+                return Err(ReconfigureError(why.to_owned()));
+            }
+            if let (Some(added), None) = (&settings.file.data_dir_warning, &loaded.data_dir_warning) {
+                return Err(ReconfigureError(added.to_string()));
+            }
+            let agreed = self.settings.offer(settings).await;
+            if agreed.is_ok() {
+                self.config.lock().cluster = settings.clone();
+            }
+            match agreed {
                 Ok(Agreed::Own) => Ok(()),
                 Ok(Agreed::Others(_)) => {
                     let why = "the cluster settings differ from this file and stay in effect; bring the file up to date \

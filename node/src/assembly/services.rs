@@ -94,7 +94,7 @@ impl Context<'_> {
         }
     }
 
-    /// Returns `None` if automatic backups are off.
+    /// Returns `None` if the file turns automatic backups off.
     pub(super) fn backup_shipper(&self, backup: &Backup) -> Option<Arc<Shipper>> {
         self.local.backup.enabled.then(|| {
             self.local_status.job_status.declare(

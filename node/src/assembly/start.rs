@@ -193,9 +193,10 @@ impl Startup<'_> {
             &self.backend_access,
         ))
         .await?;
+        let own_at_level = agreement.at_level(self.own)?;
         let settings = match &agreed {
-            Agreed::Own => self.own,
-            Agreed::Others(others) => others,
+            Agreed::Own => own_at_level.as_ref(),
+            Agreed::Others(others) => others.as_ref(),
         };
         let memory = BodyMemory::new(Sizes::of(self.local).bodies);
         let context = Context {

@@ -334,6 +334,7 @@ fn execute(command: Command) -> Result<ExitCode, CommandError> {
             if let Some(problems) = &config.cluster.file.edit_problems {
                 return Err(problems.clone().into());
             }
+            protection::refuse_hazards(&config)?;
             ownership::check(&file, &config)?;
             let notes = [
                 ownership::default_directory_note(&config),

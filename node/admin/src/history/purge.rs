@@ -140,9 +140,12 @@ fn has_upload(tables: &View, bucket: BucketId, wanted: &ObjectKey) -> Result<boo
 }
 
 fn remains(service: &AdminService) -> [String; 3] {
-    let config = service.config.lock();
-    let backup = &config.node.backup;
-    let window = span(backup.restore_window.as_millis() as u64);
+    let backup = service.backup_config();
+    let window = span(if backup.enabled {
+        backup.restore_window.as_millis() as u64
+    } else {
+        0
+    });
     let retention = span(backup.retention.max(backup.restore_window).as_millis() as u64);
     [
         format!(

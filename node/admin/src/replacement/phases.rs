@@ -97,7 +97,7 @@ impl AdminService {
     }
 
     async fn lead_phase(&self, row: &Replacement) -> Result<(), Error> {
-        let has_backups = self.config.lock().node.backup.enabled;
+        let has_backups = self.backup_config().enabled;
         let backup_job = queries::job(&self.metadata.local(), JOB).map_err(fault)?;
         let served_runs = Position::read(&self.metadata.local()).map_err(fault)?.runs;
         match row.phase {

@@ -176,14 +176,20 @@ async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTre
         // Other readers of the metadata report a failure.
         let _ = parts.access.follow(&parts.metadata.local());
         mounts::close_removed(&parts.access.disks, &parts.metadata);
-        if agreement.revision().ok() == followed {
+        // The feature level decides what unset keys mean.
+        if agreement
+            .revision()
+            .ok()
+            .zip(agreement.has_default_protection().ok())
+            == followed
+        {
             continue;
         }
         // Settings that cannot be read are reported by `Adopted`.
         let Ok((revision, settings)) = agreement.present() else {
             continue;
         };
-        followed = Some(revision);
+        followed = Some((revision, settings.has_default_protection()));
         parts.adopt(&settings);
         let mut earlier = std::mem::take(&mut keepers);
         for backend in settings

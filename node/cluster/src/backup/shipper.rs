@@ -38,6 +38,7 @@ use super::scrub::Scrub;
 use super::seal::SealedPieces;
 use super::tail::Tail;
 use super::targets::NO_TARGET;
+use crate::settings::default_protection::backup_in_effect;
 
 const TICK: Duration = Duration::from_millis(250);
 const LONGEST_DELAY: Duration = Duration::from_secs(60);
@@ -54,6 +55,7 @@ pub struct Shipper {
     pub markers: Arc<MarkerKeeper>,
     pub identity: Identity,
     pub status: Arc<LocalNodeStatus>,
+    /// With the meaning of the newest feature level. See [`Self::config_in_effect`].
     pub config: BackupConfig,
     pub log: MetadataConfig,
     pub progress: Mutex<Progress>,
@@ -137,6 +139,16 @@ impl Shipper {
         }
     }
 
+    /// Below feature level 11, an unset `backup.enabled` means off. The shipper then does and holds back nothing, until
+    /// the level is raised.
+    pub(super) fn config_in_effect(&self) -> BackupConfig {
+        backup_in_effect(&self.config, &self.backup.metadata.local())
+    }
+
+    fn is_on(&self) -> bool {
+        self.config_in_effect().enabled
+    }
+
     pub(super) fn now_ms(&self) -> u64 {
         self.backup.metadata.agreed_now().0
     }
@@ -148,6 +160,9 @@ impl Shipper {
     }
 
     fn report(&self, progress: &Progress) -> Result<(), Fault> {
+        if !self.is_on() {
+            return Ok(());
+        }
         let changed = progress.tail.as_ref().and_then(|tail| tail.changed);
         metrics::gauge!(names::BACKUP_LAG).set(changed.map_or(Duration::ZERO, |changed| changed.age()));
         let position = Position::read(&self.backup.metadata.local())?;
@@ -207,6 +222,7 @@ impl Shipper {
         let metadata = &self.backup.metadata;
         let mut progress = self.progress.lock().await;
         if !metadata.leads()
+            || !self.is_on()
             || queries::rebuild_pending(&metadata.local())?
             || Conflict::read(&metadata.local())?.is_some()
         {
@@ -372,6 +388,9 @@ impl Shipper {
 
     /// Writes the last changes. A follower does so too, because all nodes may be stopping, and needs no quorum for it.
     pub async fn finish(&self) -> Result<(), Error> {
+        if !self.is_on() {
+            return Ok(());
+        }
         let mut position = Position::read(&self.backup.metadata.local())?;
         let mut progress = self.progress.lock().await;
         let tail = self.follow(&mut progress, &position).await?;
@@ -578,7 +597,7 @@ impl Shipper {
 
 impl Backups for Shipper {
     fn next_index(&self, view: &View) -> Result<u64, Fault> {
-        if !queries::has_feature(view, Feature::JobControl)? {
+        if !self.is_on() || !queries::has_feature(view, Feature::JobControl)? {
             // There can be no backup to keep data for.
             return Ok(u64::MAX);
         }
@@ -586,6 +605,9 @@ impl Backups for Shipper {
     }
 
     fn awaited_index(&self, view: &View, backend: Option<BackendId>) -> Result<u64, Fault> {
+        if !self.is_on() {
+            return Ok(u64::MAX);
+        }
         // Only deletions can make room for the backup there.
         if backend.is_some_and(|backend| self.ledger.is_full(backend)) {
             return Ok(u64::MAX);
@@ -594,15 +616,23 @@ impl Backups for Shipper {
     }
 
     fn restore_window(&self) -> Duration {
-        self.config.restore_window
+        let config = self.config_in_effect();
+        if config.enabled {
+            config.restore_window
+        } else {
+            Duration::ZERO
+        }
     }
 
     fn needs(&self, view: &View, backend: BackendId) -> Result<bool, Fault> {
-        Ok(Position::read(view)?.needs(backend))
+        Ok(self.is_on() && Position::read(view)?.needs(backend))
     }
 
     fn flush(&self) -> BoxFuture<'_, ()> {
         let flush = async {
+            if !self.is_on() {
+                return;
+            }
             let mut progress = self.progress.lock().await;
             for _ in 0..=FLUSH_RETRIES {
                 // The next step meets the same failures, and reports them.

@@ -72,7 +72,7 @@ impl Shipper {
         let holders = self.list_holders().await?;
         let mut all: BTreeMap<_, _> = holders.iter().flat_map(|holder| holder.files.clone()).collect();
         all.retain(|name, _| !position.is_lost(name));
-        let retention = self.config.retention.max(self.config.restore_window);
+        let retention = self.config.retention.max(self.config_in_effect().restore_window);
         let limit = metadata.expiry_now().cutoff(retention.as_millis() as u64).0;
         // A provider that has fallen behind keeps its last snapshot.
         let awaited = (position.incarnation, self.awaited_from(&position)?);

@@ -4,6 +4,7 @@ use node_config::{ClusterSettings, FileEdit};
 use node_crypto::{Purpose, SEALED_OVERHEAD};
 use raft_machine::secrets::{last_settings_file, settings_file};
 use raft_machine::{Fault, queries};
+use raft_types::Digest;
 use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::limits::SETTINGS_SIZE;
 use raft_types::records::SettingsRecord;
@@ -32,7 +33,8 @@ impl Agreement {
 
     pub(super) fn is_accepted(&self, own: &ClusterSettings) -> Result<bool, Fault> {
         let accepted = settings_file(&self.metadata.local())?;
-        Ok(accepted.is_some_and(|file| file.fingerprint == self.fingerprint(own)))
+        let fingerprint = self.fingerprint(self.at_level(own)?.as_ref());
+        Ok(accepted.is_some_and(|file| file.fingerprint == fingerprint))
     }
 
     /// Whether this is the accepted file, and some of its users are held back.
@@ -163,6 +165,8 @@ impl Agreement {
         if !self.tracks(own)? || settings_file(&self.metadata.local())?.is_some() {
             return Ok(());
         }
+        let own = self.at_level(own)?;
+        let own = own.as_ref();
         let fingerprint = Some(self.fingerprint(own));
         let settings = queries::settings(&self.metadata.local())?.map(|row| row.fingerprint);
         let nodes = queries::nodes(&self.metadata.local())?;
@@ -198,6 +202,24 @@ impl Agreement {
             self.metadata.execute(command).await?;
         }
         Ok(())
+    }
+
+    /// Reports an unchanged file whose fingerprint was `former` at a lower feature level. If it was the accepted file, it
+    /// stays so. The settings do not change.
+    pub(super) async fn report_again(
+        &self,
+        former: Digest,
+        own: &ClusterSettings,
+    ) -> Result<(), SettingsError> {
+        let accepted = settings_file(&self.metadata.local())?.filter(|file| file.fingerprint == former);
+        let report = match accepted {
+            Some(file) => {
+                let (_, inherited) = self.open_file(&file)?;
+                self.acceptance(own, &(encode_held(&self.held_users()?) + &inherited.encode()))?
+            }
+            None => self.report(own),
+        };
+        self.send(Vec::new(), report).await
     }
 
     fn report(&self, own: &ClusterSettings) -> Box<ReportFile> {

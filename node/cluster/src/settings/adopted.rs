@@ -62,6 +62,8 @@ struct Texts {
     started_with: ClusterSettings,
     /// The settings in this node's file.
     file: ClusterSettings,
+    /// Whether this node has yet to follow the step to `Feature::DefaultProtection`.
+    awaits_default_protection: bool,
 }
 
 impl Adopted {
@@ -86,6 +88,7 @@ impl Adopted {
             texts: Mutex::new(Texts {
                 started_with: started_with.clone(),
                 file: file.clone(),
+                awaits_default_protection: !started_with.has_default_protection(),
             }),
         }
     }
@@ -126,9 +129,21 @@ impl Adopted {
         Ok(if is_applied { Agreed::Own } else { agreed })
     }
 
-    /// Applies the cluster settings if they differ from those in use.
+    /// Applies the cluster settings if they differ from those in use, or if a new feature level changes their meaning.
     pub async fn follow(&self) -> Result<(), AdoptError> {
-        let texts = self.texts.lock().await;
+        let mut texts = self.texts.lock().await;
+        if texts.awaits_default_protection
+            && self
+                .agreement
+                .has_default_protection()
+                .map_err(SettingsError::from)?
+        {
+            // First, so that nothing starts that the file turns off. A failure must not hold up revocations.
+            let stored = self.agreement.store_given_values(&texts.file).await;
+            self.adopt(&texts).await?;
+            stored?;
+            texts.awaits_default_protection = false;
+        }
         if self.agreement.revision().map_err(SettingsError::from)? != self.settings_status.load().revision {
             self.adopt(&texts).await?;
         }
@@ -159,7 +174,11 @@ impl Adopted {
         self.admission.send_replace(admission_under(&present));
         // The buckets were created before the settings were proposed, but an owner may have deleted one since.
         buckets::ensure(&self.agreement.metadata, &present).await?;
-        let drift = drift(&present, &texts.file)?;
+        let file = self
+            .agreement
+            .at_level(&texts.file)
+            .map_err(SettingsError::from)?;
+        let drift = drift(&present, &file)?;
         let later = texts.started_with.changes_to(&present)?;
         let later = later.into_iter().filter(|change| change.at_restart);
         self.settings_status.store(Arc::new(SettingsStatus {

@@ -29,7 +29,7 @@ use crate::settings::buckets::{self, BucketsError};
 use crate::settings::role_stamps;
 use crate::settings::used_backends::{UnnamedBackends, dropped_early, unnamed};
 use crate::settings::users::in_batch;
-use crate::settings::validator::{InvalidSettings, SettingsValidator, validate_level};
+use crate::settings::validator::{InvalidSettings, SettingsValidator, validate_level, validate_prefixes};
 
 /// Failure to read or change the cluster settings.
 #[derive(Debug, thiserror::Error)]
@@ -139,6 +139,8 @@ impl Agreement {
     }
 
     async fn reach_on(&self, load: Load, own: &ClusterSettings) -> Result<Agreed, SettingsError> {
+        let own = self.at_level(own)?;
+        let own = own.as_ref();
         if own.file.is_managed() {
             return Box::pin(self.reach_managed(load, own)).await;
         }
@@ -253,6 +255,7 @@ impl Agreement {
         let Ok((_, present)) = self.present() else {
             return Ok(());
         };
+        validate_prefixes(&present, new)?;
         if let Some(name) = dropped_early(&self.metadata.local(), &present, new)? {
             return Err(SettingsError::NotRemoved(name));
         }
@@ -367,10 +370,11 @@ impl Agreement {
         present: &SettingsRecord,
         new: &ClusterSettings,
     ) -> Result<ProposeSettings, SettingsError> {
-        let fingerprint = self.fingerprint(new);
+        let new = self.at_level(new)?;
+        let fingerprint = self.fingerprint(&new);
         Ok(ProposeSettings {
             node: self.node,
-            content: self.seal(new, fingerprint)?,
+            content: self.seal(&new, fingerprint)?,
             fingerprint,
             proposal: SettingsProposal::Replace(present.fingerprint),
         })
@@ -450,11 +454,19 @@ impl Agreement {
     }
 
     fn cached(&self, row: &SettingsRecord) -> Result<Arc<ClusterSettings>, SettingsError> {
+        let has_default_protection = self.has_default_protection()?;
         let mut cache = self.cache.0.lock();
-        if let Some((_, settings)) = cache.as_ref().filter(|(parsed, _)| parsed == row) {
+        if let Some((parsed, settings)) = cache.as_ref()
+            && parsed == row
+            && settings.has_default_protection() == has_default_protection
+        {
             return Ok(Arc::clone(settings));
         }
-        let settings = Arc::new(open(row, &self.secret)?);
+        let mut settings = open(row, &self.secret)?;
+        if !has_default_protection {
+            settings = settings.without_default_protection();
+        }
+        let settings = Arc::new(settings);
         *cache = Some((row.clone(), Arc::clone(&settings)));
         Ok(settings)
     }
@@ -465,7 +477,7 @@ pub fn fingerprint(settings: &ClusterSettings, secret: &ClusterSecret) -> Digest
     Digest(settings.fingerprint(mac).0)
 }
 
-/// The settings that a row holds.
+/// The settings that a row holds, with the meaning that the newest feature level gives to unset keys.
 pub fn open(row: &SettingsRecord, secret: &ClusterSecret) -> Result<ClusterSettings, SettingsError> {
     let opened = secret.open(Purpose::Settings, &row.fingerprint.0, &row.content);
     let document = opened.map_err(SettingsError::Secret)?;

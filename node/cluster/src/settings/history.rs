@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn only_a_shorter_window_warns() {
-        let [off, hour, day] = ["", "history: {window: 1h}", "history: {window: 24h}"].map(|keys| {
+        let [off, hour, day, unset] = ["history: {window: 0s}", "history: {window: 1h}", "history: {window: 24h}", ""].map(|keys| {
             ClusterSettings::read(&format!(
                 "backends: [{{name: one, type: memory}}]\n\
                  users: [{{access_key_id: FIRSTUSERKEY, secret_access_key: first-secret-0123456789, allowed_buckets: ['*']}}]\n\
@@ -74,6 +74,8 @@ mod tests {
         assert!(shortened(&day, &off).unwrap().contains("to off"));
         assert_eq!(shortened(&hour, &day), None);
         assert!(day.required_features().contains(&Feature::History));
-        assert!(!off.required_features().contains(&Feature::History));
+        assert_eq!(shortened(&day, &unset), None);
+        assert!(shortened(&unset, &off).unwrap().contains("to off"));
+        assert!(!unset.required_features().contains(&Feature::History));
     }
 }

@@ -5,6 +5,7 @@ pub mod adopted;
 pub mod agreement;
 pub mod buckets;
 mod declarations;
+pub mod default_protection;
 mod file_users;
 pub mod history;
 mod inherited_keys;

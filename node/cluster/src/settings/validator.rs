@@ -28,6 +28,12 @@ pub enum InvalidSettings {
          use, or first copy them to another class"
     )]
     ClassInUse(StorageClass, BucketName),
+    /// A new lifecycle rule would apply to more than one bucket.
+    #[error(
+        "lifecycle.rules[{0}].prefix has no slash, so it would expire every bucket whose name starts with it; write \
+         `BUCKET/`, with one rule for each bucket"
+    )]
+    OpenPrefix(usize),
     /// Encryption needs a master key, and none is configured.
     #[error("cannot enable encryption: this node has no master key")]
     NoMasterKey,
@@ -91,6 +97,21 @@ pub fn validate_level(new: &ClusterSettings, level: FeatureLevel) -> Result<(), 
     missing.map_or(Ok(()), |feature| {
         Err(InvalidSettings::Level(feature.since(), feature.summary()))
     })
+}
+
+/// Refuses a lifecycle prefix without a slash, unless the `present` settings have it already.
+pub fn validate_prefixes(present: &ClusterSettings, new: &ClusterSettings) -> Result<(), InvalidSettings> {
+    let is_known = |prefix: &str| {
+        present
+            .automation
+            .open_prefixes()
+            .any(|(_, known)| known == prefix)
+    };
+    let added = new
+        .automation
+        .open_prefixes()
+        .find(|(_, prefix)| !is_known(prefix));
+    added.map_or(Ok(()), |(index, _)| Err(InvalidSettings::OpenPrefix(index)))
 }
 
 /// Finds a backend that would refer to different storage on each node.

@@ -8,11 +8,13 @@ use node_common::{
 };
 use raft_types::BucketName;
 
-use super::Diagnostics;
+use super::{Diagnostics, protection};
 use crate::BackendSettings;
 use crate::schema::RootKeys;
+use crate::schema::maintenance::IntegrityKeys;
 
-const DEFAULT_SCRUB_INTERVAL: Duration = Duration::from_mins(10);
+pub(super) const DEFAULT_SCRUB_INTERVAL: Duration = Duration::from_mins(10);
+pub(super) const DEFAULT_SCRUB_BATCH: usize = 100;
 const DAY: Duration = Duration::from_hours(24);
 /// A run saves its position only at its end, so a short period is divided too.
 const FEWEST_SCRUB_RUNS: u32 = 30;
@@ -21,7 +23,7 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> MaintenanceS
     let rebalance = &root.rebalance;
     let integrity = &root.integrity;
     let interval = scrub_interval(*integrity.scrubber_interval, *integrity.scrubber_period);
-    if *integrity.enabled
+    if protection::scrubs(integrity)
         && integrity.scrubber_interval.is_given()
         && interval != *integrity.scrubber_interval
     {
@@ -30,7 +32,6 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> MaintenanceS
             "equals the default, which `scrubber_period` lengthens up to a day; omit it, or set another value such as `9m`",
         );
     }
-    let bounded = |count: usize, default, max: usize| if count == 0 { default } else { count.min(max) };
     MaintenanceSettings {
         rebalance: RebalanceSettings {
             interval: rebalance.enabled.then_some(*rebalance.interval),
@@ -40,13 +41,26 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> MaintenanceS
             concurrency: bounded(*rebalance.concurrency, 5, 256),
             bytes_per_sec: rebalance.bytes_per_sec.filter(|rate| *rate > 0),
         },
-        scrub: ScrubSettings {
-            interval: Some(interval).filter(|interval| *integrity.enabled && !interval.is_zero()),
-            batch_size: bounded(*integrity.scrubber_batch_size, 100, 10_000),
-            mode: *integrity.scrubber_mode,
-        },
+        scrub: scrub(
+            integrity,
+            protection::scrubs(integrity),
+            protection::scrub_period(integrity),
+        ),
         stale_uploads: *root.cleanup_queue.multipart_stale_timeout,
         housekeeping_share: *root.housekeeping.share,
+    }
+}
+
+fn bounded(count: usize, default: usize, max: usize) -> usize {
+    if count == 0 { default } else { count.min(max) }
+}
+
+pub(super) fn scrub(keys: &IntegrityKeys, is_enabled: bool, period: Option<Duration>) -> ScrubSettings {
+    let interval = scrub_interval(*keys.scrubber_interval, period);
+    ScrubSettings {
+        interval: Some(interval).filter(|interval| is_enabled && !interval.is_zero()),
+        batch_size: bounded(*keys.scrubber_batch_size, DEFAULT_SCRUB_BATCH, 10_000),
+        mode: *keys.scrubber_mode,
     }
 }
 
@@ -77,7 +91,7 @@ pub(super) fn background(root: &RootKeys, findings: &mut Diagnostics) -> Backgro
             "must be 0 or at least 1MiB, or transfers would time out",
         );
     }
-    settings.scrub_period = *root.integrity.scrubber_period;
+    settings.scrub_period = protection::scrub_period(&root.integrity);
     settings
 }
 
@@ -87,7 +101,7 @@ pub(super) fn needs_feature(root: &RootKeys) -> bool {
     let integrity = &root.integrity;
     *rebalance.enabled
         || rebalance.bytes_per_sec.is_given()
-        || *integrity.enabled
+        || *integrity.enabled == Some(true)
         || (integrity.scrubber_interval.is_given() && !integrity.scrubber_interval.is_zero())
         || integrity.scrubber_mode.is_given()
         || root.cleanup_queue.multipart_stale_timeout.is_given()

@@ -16,6 +16,7 @@ mod node;
 mod oidc;
 mod pass_through;
 mod peers;
+mod protection;
 mod provider_options;
 mod remotes;
 mod s3;
@@ -25,6 +26,7 @@ mod storage;
 mod targets;
 
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 
 use raft_types::InvalidName;
 use raft_types::current::Feature;
@@ -178,10 +180,11 @@ fn cluster(
         provider_options::needs_feature(root).then_some(Feature::ProviderOptions),
     ];
     let replaced = storage::replaced(root, findings);
+    let formerly_stored = tree.without_unstored();
     let mut settings = ClusterSettings {
         min_spread: Default::default(),
         offsite: None,
-        history_window: root.history.window.unwrap_or_default(),
+        history_window: protection::history_window(root),
         provider_classes: Default::default(),
         warnings: Vec::new(),
         has_level_6_keys: root.disk_reserve.is_given()
@@ -229,8 +232,9 @@ fn cluster(
         sessions: SessionSettings::from_keys(&root.sessions),
         uploads: UploadSettings::from_keys(&root.uploads),
         statement: statement(tree),
-        statement_without_limits: statement(&tree.without_limits()),
+        statement_without_limits: statement(&formerly_stored.without_limits()),
         document: document(tree),
+        former: Some(Arc::new(protection::former(&formerly_stored, root))),
     };
     spread::complete(root, &mut settings, findings);
     safeguards::complete(root, &mut settings, findings);

@@ -101,7 +101,7 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         pass_through: super::pass_through::build(root, findings),
         remotes: super::remotes::build(root, findings),
         reconcile_every: root.reconcile.enabled.then_some(*root.reconcile.interval),
-        backup: crate::BackupConfig::from_keys(&root.backup),
+        backup: super::protection::backup(&root.backup),
         cache: cache(root, findings),
         previous_keys,
         vault,

@@ -18,6 +18,7 @@ use self::document::too_long;
 use crate::parse::check::Check;
 use crate::parse::expand::{EnvironmentError, process_environment};
 use crate::parse::source::{Exposure, Layer, Unfit};
+use crate::schema::tree::Value;
 use crate::{Config, Effective, NodeConfig, Places, Problem, Problems, Warning, build, schema};
 
 /// A valid configuration and its warnings.
@@ -231,13 +232,35 @@ impl Loader {
         }
         match (Problems::of(problems), config) {
             (None, Some(config)) => Ok(Loaded {
+                effective: Effective {
+                    tree: root,
+                    implied: implied_values(&config),
+                },
                 config,
                 warnings,
-                effective: Effective(root),
             }),
             (Some(problems), _) => Err(problems.with_warnings(warnings)),
             // `build` reports a problem whenever it returns nothing. Fail even if it did not.
             (None, None) => Err(Problems::unexplained()),
         }
     }
+}
+
+/// The values in effect for history, backups and scrubbing. Those of a managed node come from its saved settings.
+fn implied_values(Config { node, cluster }: &Config) -> Vec<(&'static str, &'static str, Value)> {
+    let interval = cluster.maintenance.scrub.interval;
+    let period = cluster.background.scrub_period;
+    let mut values = vec![
+        ("history", "window", Value::Time(cluster.history_window)),
+        ("backup", "enabled", Value::Flag(node.backup.enabled)),
+        (
+            "backup",
+            "restore_window",
+            Value::Time(node.backup.restore_window),
+        ),
+        ("integrity", "enabled", Value::Flag(interval.is_some())),
+    ];
+    values.extend(interval.map(|time| ("integrity", "scrubber_interval", Value::Time(time))));
+    values.extend(period.map(|time| ("integrity", "scrubber_period", Value::Time(time))));
+    values
 }

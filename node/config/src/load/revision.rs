@@ -12,7 +12,8 @@ use crate::render::urls;
 use crate::schema::Scope;
 use crate::schema::storage::BackendKeys;
 use crate::schema::tree::{Origin, Section, Value};
-use crate::{ClusterSettings, Problem, Problems, REDACTED, Secret};
+use crate::settings::former::UNSTORED;
+use crate::{ClusterSettings, FileSource, Problem, Problems, REDACTED, Secret};
 
 /// The keys that identify an item of a list, in order of preference.
 pub(super) const ITEM_NAMES: [&str; 3] = ["name", "access_key_id", "url"];
@@ -72,6 +73,19 @@ impl ClusterSettings {
                 None
             });
         })?;
+        if self.has_default_protection() {
+            return Ok(settings);
+        }
+        let given = settings.to_json()?;
+        let mut settings = settings.without_default_protection();
+        for [section, key] in UNSTORED {
+            if given[section][key] == false {
+                settings.warnings.push(format!(
+                    "{section}.{key}: `false` cannot be stored below feature level 11; apply it again after `holdfast \
+                     admin cluster upgrade finalize`"
+                ));
+            }
+        }
         Ok(settings)
     }
 
@@ -79,7 +93,18 @@ impl ClusterSettings {
     pub fn edited(&self, edit: impl FnOnce(&mut Json)) -> Result<Self, Problems> {
         let mut json = self.to_json()?;
         edit(&mut json);
-        Self::read(&json.to_string())
+        Ok(Self::read(&json.to_string())?.in_form_of(self))
+    }
+
+    /// Adds each `false` of `file` that lower feature levels do not store, where these settings leave the key unset.
+    pub fn with_unstored_values_of(&self, file: &FileSource) -> Result<Self, Problems> {
+        self.edited(|json| {
+            for [section, key] in UNSTORED {
+                if file.cluster_keys[section][key] == false && json[section][key].is_null() {
+                    json[section][key] = false.into();
+                }
+            }
+        })
     }
 
     /// These settings with `keys` laid over them.

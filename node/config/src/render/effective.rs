@@ -16,7 +16,13 @@ pub(crate) const INDENT: usize = 2;
 /// A configuration with every default, to be shown and compared. `Display` writes YAML without
 /// secrets.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Effective(pub(crate) Section);
+pub struct Effective {
+    /// The values of the file and the defaults of the schema.
+    pub(crate) tree: Section,
+    /// The section, key and value in effect of keys whose default is decided in code. They are shown where the file
+    /// does not give them, but not compared: below feature level 11, spelling one out is a change.
+    pub(crate) implied: Vec<(&'static str, &'static str, Value)>,
+}
 
 /// A key whose value differs between two configurations.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +47,7 @@ impl Effective {
     #[must_use]
     pub fn differences(&self, newer: &Self) -> Vec<Difference> {
         let mut found = Vec::new();
-        differences(&self.0, &newer.0, &mut found);
+        differences(&self.tree, &newer.tree, &mut found);
         found
     }
 
@@ -54,7 +60,7 @@ impl Effective {
             .filter(|difference| difference.takes_effect == TakesEffect::AtRestart);
         waiting
             .map(|difference| difference.path)
-            .filter(|path| is_node_key(self.0.keys, path))
+            .filter(|path| is_node_key(self.tree.keys, path))
             .collect()
     }
 }
@@ -103,7 +109,15 @@ fn same(old: Option<&Value>, new: Option<&Value>) -> bool {
 impl fmt::Display for Effective {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = String::new();
-        write_section(&urls::redact_all(self.0.clone()), 0, &mut text)?;
+        let mut tree = self.tree.clone();
+        for (section, key, value) in &self.implied {
+            if let Some((Value::Section(section), _)) = tree.values.get_mut(section)
+                && !section.gives(key)
+            {
+                section.values.insert(*key, (value.clone(), Origin::Default));
+            }
+        }
+        write_section(&urls::redact_all(tree), 0, &mut text)?;
         f.write_str(&text)
     }
 }

@@ -59,7 +59,6 @@ pub(crate) fn works(key: &Key) -> bool {
 
 pub(crate) fn matters(key: &Key, value: &Value) -> bool {
     !key.default
-        .or(key.former_default)
         .and_then(|text| read(key.form, text).ok())
         .is_some_and(|default| default == *value)
 }

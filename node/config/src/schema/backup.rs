@@ -8,7 +8,8 @@ section! {
     struct BackupKeys {
         /// Have the leader write snapshots of the metadata, and the log between them, to the backends. They are
         /// encrypted with the cluster secret. Objects leave room for them in a quota, which never refuses them.
-        pub enabled: bool = key(Form::Flag).default("false").local();
+        /// Defaults to `true`, and to `false` below feature level 11.
+        enabled: Option<bool> = key(Form::Flag).local();
         /// The least time between snapshots, unless the log outgrows the last one.
         pub interval: Duration = key(Form::Time(millis(1000), hours(24 * 366))).default("24h").local();
         /// How long a change may wait to be written. Each write is one request per copy, so a request budget
@@ -16,7 +17,8 @@ section! {
         pub log_interval: Duration = key(Form::Time(millis(1000), hours(24))).default("30s").local();
         /// How far back a restore returns everything. Deleted and overwritten objects, and the backups, are kept this
         /// long unless space runs short. With less than `garbage.min_age`, that applies to the objects.
-        pub restore_window: Duration = key(Form::TimeOrOff(hours(24 * 3660))).default("0s").local();
+        /// Defaults to `24h`, and to `0s` below feature level 11.
+        restore_window: Option<Duration> = key(Form::TimeOrOff(hours(24 * 3660))).local();
         /// Keep the backups this long if `restore_window` is shorter. Older ones lack the objects deleted since.
         pub retention: Duration = key(Form::Time(millis(0), hours(24 * 3660))).default("72h").local();
         /// How many backends get each file.
@@ -29,5 +31,14 @@ section! {
     /// Automatic metadata backups.
     #[derive(Clone, Debug)]
     #[non_exhaustive]
-    pub struct BackupConfig {}
+    pub struct BackupConfig {
+        /// Whether the leader writes backups.
+        pub enabled: bool,
+        /// Whether `enabled` is unset.
+        pub is_enabled_by_default: bool,
+        /// How far back a restore returns everything.
+        pub restore_window: Duration,
+        /// Whether `restore_window` is unset.
+        pub has_default_window: bool,
+    }
 }

@@ -32,8 +32,9 @@ section! {
 
 section! {
     struct IntegrityKeys {
-        /// Verify stored replicas in the background. Damaged ones are repaired.
-        enabled: bool = key(Form::Flag).default("false").live();
+        /// Verify stored replicas in the background. Damaged ones are repaired. Defaults to `true`, and to `false`
+        /// below feature level 11.
+        enabled: Option<bool> = key(Form::Flag).live();
         /// Verify data on read.
         verify_on_read = key(Form::Flag).no_effect(ALWAYS_VERIFIED);
         /// Verify data on replication.
@@ -44,6 +45,7 @@ section! {
         /// Blobs per batch; 0 means the default, and at most 10000 are used.
         scrubber_batch_size: usize = key(ANY_COUNT).default("100").live();
         /// Verify every replica once in this time, such as `720h`. Each run then takes as many batches as that needs.
+        /// From feature level 11 it defaults to `720h`, unless `scrubber_interval` or `scrubber_batch_size` is changed.
         scrubber_period: Option<Duration> = key(POSITIVE_TIME).live();
         /// `full` reads whole replicas. `sample` reads one random chunk of each. `auto` samples on backends with an
         /// egress limit or price, and at providers whose `provider` is not `r2`, `minio` or `garage`.

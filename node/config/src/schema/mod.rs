@@ -71,10 +71,8 @@ pub(crate) struct Key {
     pub(crate) aliases: &'static [&'static str],
     /// Value type.
     pub(crate) form: Form,
-    /// Default value, in configuration syntax.
+    /// Default value, in configuration syntax. Stored settings omit it, so that of a cluster key must never change.
     pub(crate) default: Option<&'static str>,
-    /// The default of earlier releases, which neither store nor fingerprint this value. It now differs from unset.
-    pub(crate) former_default: Option<&'static str>,
     /// Whether it may be left out.
     pub(crate) presence: Presence,
     /// Node-local or cluster-wide.
@@ -231,7 +229,6 @@ const fn key(form: Form) -> Key {
         aliases: &[],
         form,
         default: None,
-        former_default: None,
         presence: Presence::Optional,
         scope: Scope::Cluster,
         change: Change::Restart,
@@ -278,11 +275,6 @@ impl Key {
 
     const fn default(mut self, text: &'static str) -> Self {
         self.default = Some(text);
-        self
-    }
-
-    const fn former_default(mut self, text: &'static str) -> Self {
-        self.former_default = Some(text);
         self
     }
 

@@ -169,7 +169,7 @@ section! {
         write_copies: Option<u32> = key(Form::Count(1, 16)).live();
         /// Fail writes with 503 when fewer than `write_copies` backends are usable. If false, such writes are
         /// acknowledged with fewer replicas and repaired later.
-        shortage: Option<Shortage> = key(Form::Flag).named("write_copies_strict").former_default("false").live();
+        shortage: Option<Shortage> = key(Form::Flag).named("write_copies_strict").live();
         /// Fail writes with 503 unless their replicas reach this many machines. At most `factor`; a bucket or class
         /// with a lower factor needs only that many.
         min_machines: Option<usize> = key(Form::Count(1, 16)).live();

@@ -16,6 +16,7 @@ use raft_types::current::Feature;
 use raft_types::{BackendName, BucketName};
 
 use crate::render::statement::Statement;
+use crate::settings::former::FormerSettings;
 use crate::values::storage::{BackendKind, Sharing};
 use crate::{
     BackendSettings, BucketSettings, EncryptionSettings, GarbageSettings, SessionSettings, UploadSettings,
@@ -130,6 +131,8 @@ pub struct ClusterSettings {
     pub(crate) statement: Statement,
     pub(crate) statement_without_limits: Statement,
     pub(crate) document: Statement,
+    /// What differs below `Feature::DefaultProtection`; `None` if these settings are in that form.
+    pub(crate) former: Option<Arc<FormerSettings>>,
 }
 
 impl BackendSettings {
@@ -220,7 +223,7 @@ impl ClusterSettings {
     }
 
     /// The [`fingerprint`](Self::fingerprint) that the settings would have without the backends' quotas, budgets and
-    /// prices.
+    /// prices. It is the same at every feature level.
     #[doc(hidden)]
     pub fn fingerprint_without_limits(&self, mac: impl FnOnce(&[u8]) -> [u8; 32]) -> Fingerprint {
         Fingerprint(mac(self.statement_without_limits.0.as_slice()))

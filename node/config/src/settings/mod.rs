@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster;
 pub(crate) mod console;
+pub(crate) mod former;
 pub(crate) mod key_scope;
 pub(crate) mod limits;
 pub(crate) mod managed;

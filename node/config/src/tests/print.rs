@@ -98,6 +98,8 @@ backend_circuit_breaker:
   enabled: true
   failure_threshold: 5
   open_timeout: 15s
+history:
+  window: 24h
 garbage:
   min_age: 5m
   max_age: 24h
@@ -142,9 +144,10 @@ rebalance:
   threshold: 0.1
   concurrency: 5
 integrity:
-  enabled: false
-  scrubber_interval: 10m
+  enabled: true
+  scrubber_interval: 24h
   scrubber_batch_size: 100
+  scrubber_period: 720h
   scrubber_mode: auto
 housekeeping:
   share: 0.05
@@ -159,10 +162,10 @@ reconcile:
   enabled: false
   interval: 24h
 backup:
-  enabled: false
+  enabled: true
   interval: 24h
   log_interval: 30s
-  restore_window: 0s
+  restore_window: 24h
   retention: 72h
   copies: 2
 "#;
@@ -184,7 +187,17 @@ fn printed_config_round_trips_except_for_secrets() {
         .into_iter()
         .map(|difference| difference.path)
         .collect();
-    assert_eq!(changed, ["buckets", "users"]);
+    // Below feature level 11, spelling out the keys whose default is decided in code changes their meaning.
+    let implied = [
+        "history.window",
+        "integrity.enabled",
+        "integrity.scrubber_interval",
+        "integrity.scrubber_period",
+        "backup.enabled",
+        "backup.restore_window",
+    ];
+    assert_eq!(changed[..2], ["buckets", "users"]);
+    assert_eq!(changed[2..], implied);
     assert_eq!(second.effective.to_string().len(), PRINTED.len());
 }
 

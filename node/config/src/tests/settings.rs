@@ -312,7 +312,8 @@ fn deprecated_fields_still_have_the_node_keys() {
 #[test]
 fn a_scrub_period_without_an_interval_runs_daily() {
     for (keys, minutes) in [
-        ("scrubber_mode: full", Some(10)),
+        ("scrubber_mode: full", Some(24 * 60)),
+        ("scrubber_batch_size: 500", Some(10)),
         ("scrubber_period: 720h", Some(24 * 60)),
         ("scrubber_period: 2160h", Some(24 * 60)),
         ("scrubber_period: 30h", Some(60)),

@@ -4,6 +4,7 @@ mod capacity;
 mod clocks;
 mod coding;
 mod history;
+mod lifecycle;
 mod notes;
 mod overdue;
 mod policies;
@@ -127,6 +128,7 @@ impl<'a> Findings<'a> {
         self.check("clocks", Self::clocks);
         self.check("erasure coding", Self::blocked_coding);
         self.check("policies", Self::policies);
+        self.lifecycle_prefixes();
         self.check("restorable span", Self::restorable);
         self.check("recovery kit", |findings| {
             changed_since_kit.map(|changed| findings.recovery_kit(changed))

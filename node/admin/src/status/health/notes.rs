@@ -64,7 +64,7 @@ impl Findings<'_> {
 
     pub(crate) fn protection(&self) -> Protection {
         let policy = self.service.backends.policy();
-        let backup = self.service.config.lock().node.backup.clone();
+        let backup = self.service.backup_config();
         Protection {
             encrypts: self.service.keys.encrypts_all(),
             history_window: policy.history_window,

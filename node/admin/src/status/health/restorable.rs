@@ -22,7 +22,7 @@ impl Findings<'_> {
                 floor.reason = format!("earlier backups need the master key {}", key.id);
             }
         }
-        let config = self.service.config.lock().node.backup.clone();
+        let config = self.service.backup_config();
         let outage = BackupOutage::read(self.view, position.next)?;
         if config.enabled && outage.is_backup_incomplete {
             // No time can be restored completely.
