@@ -157,6 +157,43 @@ async fn a_rolling_restart_rotates_the_master_key_without_a_failed_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn slow_a_write_renews_its_bucket_key_while_a_node_lacks_the_new_master() {
+    let old = format!("master_key: {OLD}");
+    let both = format!("master_key: {NEW}\n  previous_keys: [{OLD}]");
+    let store = Store::fs("disk");
+    let mut cluster = prepare(3, &store, &old).await;
+    cluster.run_all().await;
+    fill(&cluster.client(0)).await;
+    let leader = cluster.leader().await;
+    let absent = (leader + 1) % 3;
+    cluster.node(absent).pause();
+    for number in [leader, (leader + 2) % 3] {
+        cluster.node(number).configure(&old, &both);
+        cluster.node(number).reread().await;
+    }
+    until_answer(&cluster, leader, "keys list", |list| {
+        list["master_keys"][0]["state"] == "retired"
+    })
+    .await;
+    cluster.node(absent).resume();
+    until_answer(&cluster, leader, "keys list", |list| !list["rotation"].is_null()).await;
+
+    let client = cluster.client(leader).without_retries();
+    client.put("/one/later", "later").await.expect(200);
+    let list = admin(&cluster, leader, "keys list --json").json();
+    for key in list["buckets"].as_array().unwrap() {
+        let expected = if key["bucket"] == "one" { 2 } else { 1 };
+        assert_eq!(key["version"], expected, "{key}");
+    }
+
+    cluster.node(absent).configure(&old, &both);
+    cluster.node(absent).reread().await;
+    cluster.run_all().await;
+    let response = cluster.client(absent).get("/one/later").await;
+    assert_eq!(response.expect(200).text(), "later");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_key_in_use_cannot_be_dropped_and_a_reload_rotates_to_a_seed() {
     let (old, seed) = (
         format!("master_key: {OLD}"),

@@ -111,6 +111,8 @@ async fn slow_the_master_key_rotates_under_load() {
     first.admin(&rotate).expect(0);
     assert!(key_files(&second) == new);
     load.stop().await;
+    first.client(&key).put("/bucket/load", "load").await.expect(200);
+    assert!(bucket_key_version(&first) > 1);
 
     assert_eq!(
         first.admin("keys list --json").json()["master_keys"][0]["state"],
@@ -229,7 +231,8 @@ async fn slow_a_lost_machine_is_shut_out_under_load() {
         steps.contains("admin_api.token") && steps.contains("secret_access_key"),
         "{steps}"
     );
-    assert_eq!(bucket_key_version(&first), 2);
+    // A write between the master key's rotation and the marks adds a version of its own.
+    assert!(matches!(bucket_key_version(&first), 2 | 3));
 
     lost.serve();
     for node in [&first, &second] {

@@ -57,12 +57,15 @@ impl BucketKeys {
         Ok(secrets::is_revoked(&self.metadata.local(), key).map_err(ContentsError::from)?)
     }
 
-    /// Whether the bucket's key is missing or exposed.
+    /// Whether the bucket's key is missing, exposed, or older than the master key.
     pub(super) fn needs_key(&self, bucket: BucketId) -> Result<bool, KeysError> {
         let version = self.active_version(bucket)?;
         // Also without a key: until the marks exist, an exposed master key could wrap the first one.
         let key = Credential::BucketKey(bucket, version.unwrap_or(KeyVersion(0)));
-        Ok(self.is_exposed(key)? || version.is_none())
+        if self.is_exposed(key)? {
+            return Ok(true);
+        }
+        version.map_or(Ok(true), |version| self.needs_renewal(bucket, version))
     }
 
     pub(super) fn is_exposed_named(&self, name: &KeyName) -> Result<bool, KeysError> {

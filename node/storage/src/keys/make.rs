@@ -285,10 +285,10 @@ impl BucketKeys {
         self.refresh()
     }
 
-    /// Returns the encryption for a new body in the bucket, creating the bucket's key if it has none.
+    /// Returns the encryption for a new body in the bucket, creating a key if the bucket needs one.
     ///
     /// # Errors
-    /// The bucket has no key and creating one failed. Never falls back to plaintext.
+    /// Creating the key failed. Never falls back to plaintext or to the key that was to be replaced.
     pub async fn encryption(
         self: &Arc<Self>,
         bucket: BucketId,
@@ -307,6 +307,7 @@ impl BucketKeys {
                 if active.is_some_and(|key| key.version.0 == version.0)
                     && self.has_own_keyring()?
                     && !self.is_exposed(Credential::BucketKey(bucket, version))?
+                    && !self.needs_renewal(bucket, version)?
                 {
                     return Ok(Encryption::Enabled(Arc::clone(table.keyring())));
                 }
@@ -325,7 +326,7 @@ impl BucketKeys {
     pub(super) async fn keyring_with_active(&self, bucket: BucketId) -> Result<Arc<Keyring>, KeysError> {
         if self.needs_key(bucket)? {
             let _only_one = self.making.lock().await;
-            // A pending version may be exposed too.
+            // A pending version may be exposed or outdated too.
             while self.needs_key(bucket)? {
                 self.make(bucket).await?;
             }

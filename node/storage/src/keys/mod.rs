@@ -18,6 +18,7 @@ mod make;
 mod masters;
 pub mod named;
 mod named_entries;
+mod renewal;
 mod rotation;
 #[cfg(test)]
 mod scale_tests;

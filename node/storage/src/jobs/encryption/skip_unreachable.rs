@@ -1,6 +1,9 @@
 //! Activates a new bucket key without waiting for unreachable nodes, so that a node that is down does not block the
 //! first upload to a bucket. A skipped node must prove that it can unwrap the key in its next session to become
 //! ready.
+//!
+//! A bucket's later keys do not wait for a node that lacks the master key either. After a rotation that the node has
+//! missed, every bucket needs such a key before it takes a write.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -15,6 +18,7 @@ use raft_types::keys::Table;
 use crate::jobs::next_tick;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
+use crate::node_report::NodeReport;
 
 /// How often the leader looks for a key that waits: an upload waits with it.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -50,7 +54,15 @@ impl Job for SkipUnreachable {
 }
 
 impl Shared {
-    /// Activates every key that only sessions beside `heard` have not proved.
+    /// The sessions of the nodes that cannot unwrap some bucket keys, and so are not ready.
+    fn sessions_without_master(&self) -> BTreeSet<SessionId> {
+        let reports = self.metadata.handle().reports().into_iter();
+        let locked =
+            reports.filter(|report| NodeReport::decode(report.content.clone()).about.keys_locked > 0);
+        locked.map(|report| report.session).collect()
+    }
+
+    /// Activates every key that only skipped sessions have not proved. Those in `heard` are reachable.
     pub(crate) async fn activate_without_silent(&self, heard: &BTreeSet<SessionId>) -> Result<(), JobError> {
         let view = self.metadata.local();
         if queries::revision(&view, Table::Keys)? == 0 {
@@ -61,15 +73,17 @@ impl Shared {
             .filter(|(_, row)| row.seal.is_none())
             .map(|(session, _)| session)
             .collect();
-        let silent: Vec<_> = open
-            .iter()
-            .copied()
-            .filter(|session| !heard.contains(session))
-            .collect();
-        if silent.is_empty() {
+        let pending = self.keys.masters.pending_keys()?;
+        if pending.is_empty() {
             return Ok(());
         }
-        for (place, row) in self.keys.masters.pending_keys()? {
+        let locked = self.sessions_without_master();
+        for (place, row) in pending {
+            let has_key =
+                queries::bucket(&view, place.bucket)?.is_some_and(|record| record.key_version.is_some());
+            let is_skipped =
+                |session: &SessionId| !heard.contains(session) || (has_key && locked.contains(session));
+            let silent: Vec<_> = open.iter().copied().filter(is_skipped).collect();
             let missing = open.iter().filter(|session| !row.proved.contains(session));
             if !missing.clone().all(|session| silent.contains(session)) || missing.count() == 0 {
                 continue;

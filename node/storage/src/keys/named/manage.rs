@@ -72,11 +72,19 @@ impl BucketKeys {
 
     /// Adds a version, and encrypts the share under the newest version of its Transit key.
     pub async fn rotate_named(&self, name: &KeyName) -> Result<(), NamedKeyError> {
-        let record = self.named(name)?;
+        self.add_named_version(name, &self.named(name)?).await
+    }
+
+    /// Adds the version after those of `record`, unless it exists by now.
+    pub(super) async fn add_named_version(
+        &self,
+        name: &KeyName,
+        record: &NamedKeyRecord,
+    ) -> Result<(), NamedKeyError> {
         let mut next = self.new_version(record.newest().0.saturating_add(1))?;
         if !record.transit_key.is_empty() {
             // Vault may have retired the version that encrypted it.
-            let fetched = self.decrypt_share(&record).await;
+            let fetched = self.decrypt_share(record).await;
             let share = fetched.or_else(|error| self.masters.shares.get(record.base).ok_or(error))?;
             next.share = self.encrypt_share(&record.transit_key, &share).await?;
         }

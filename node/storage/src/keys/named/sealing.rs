@@ -47,6 +47,7 @@ impl BucketKeys {
         if let Some(record) = self.available(name)?
             && self.state_of(bucket, record.newest())? == Some(KeyState::Active)
             && !self.is_exposed_named(name)?
+            && !self.needs_named_renewal(bucket, &record)?
             && self.has_own_keyring().map_err(KeysError::from)?
             && let Some(encryption) = self.current().of(bucket).encryption(bucket, record.newest())
         {
@@ -57,6 +58,7 @@ impl BucketKeys {
         let key = name.clone();
         let making = tokio::spawn(async move {
             Box::pin(keys.replace_named(&key)).await?;
+            Box::pin(keys.renew_named(bucket, &key)).await?;
             keys.make_named(bucket, &key).await
         });
         let _timer = wait_for(Cause::Keys);
@@ -69,6 +71,16 @@ impl BucketKeys {
     pub(crate) async fn replace_named(&self, name: &KeyName) -> Result<(), NamedKeyError> {
         while self.is_exposed_named(name)? {
             self.rotate_named(name).await?;
+        }
+        Ok(())
+    }
+
+    /// Rotates the key if an earlier master key has wrapped its newest version. Concurrent writes add only one.
+    async fn renew_named(&self, bucket: BucketId, name: &KeyName) -> Result<(), NamedKeyError> {
+        if let Some(record) = self.available(name)?
+            && self.needs_named_renewal(bucket, &record)?
+        {
+            self.add_named_version(name, &record).await?;
         }
         Ok(())
     }
