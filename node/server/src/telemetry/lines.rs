@@ -13,6 +13,9 @@ use tracing_subscriber::fmt::MakeWriter;
 /// said in the log and counted, instead of stopping the process.
 const CAPACITY: usize = 4 << 20;
 
+/// Bytes of audit lines that may wait beside those: about 100,000 lines. No other line can take this space.
+const AUDIT_CAPACITY: usize = 32 << 20;
+
 /// How long access lines collect after a write, so that a busy node does not wake the thread for each request.
 const BATCH_DELAY: Duration = Duration::from_millis(5);
 
@@ -29,7 +32,10 @@ struct Queue {
 
 #[derive(Default)]
 struct Waiting {
+    /// All lines, in order.
     bytes: Vec<u8>,
+    /// How many of the bytes belong to audit lines.
+    audit_bytes: usize,
     dropped: u64,
     closed: bool,
     /// Whether a line other than an access line is queued. It may be the last one before an abort.
@@ -66,6 +72,7 @@ impl Lines {
                 }
                 let _ = sink.flush();
                 bytes.clear();
+                bytes.shrink_to(2 * CAPACITY);
             }
         })?;
         Ok((
@@ -77,12 +84,22 @@ impl Lines {
         ))
     }
 
-    fn push(&self, line: &[u8], is_urgent: bool) {
+    fn push(&self, line: &[u8], target: &str) {
+        let is_urgent = target != super::requests::ACCESS;
+        let is_audit = target == node_common::audit::TARGET;
         let mut waiting = self.0.waiting.lock();
-        if waiting.bytes.len() + line.len() > CAPACITY {
+        let free = if is_audit {
+            AUDIT_CAPACITY - waiting.audit_bytes
+        } else {
+            CAPACITY - (waiting.bytes.len() - waiting.audit_bytes)
+        };
+        if line.len() > free {
             waiting.dropped += 1;
         } else {
             waiting.bytes.extend_from_slice(line);
+            if is_audit {
+                waiting.audit_bytes += line.len();
+            }
         }
         waiting.is_urgent |= is_urgent;
         drop(waiting);
@@ -105,6 +122,7 @@ impl Lines {
             self.0.arrived.wait(&mut waiting);
         }
         waiting.is_urgent = false;
+        waiting.audit_bytes = 0;
         mem::swap(&mut waiting.bytes, into);
         Some(mem::take(&mut waiting.dropped))
     }
@@ -126,8 +144,7 @@ pub(super) struct LineSink<'a>(&'a Lines, Option<(&'static str, tracing::Level)>
 
 impl Write for LineSink<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let is_urgent = self.1.is_none_or(|(target, _)| target != super::requests::ACCESS);
-        self.0.push(line, is_urgent);
+        self.0.push(line, self.1.map_or("", |(target, _)| target));
         if let Some((target, level)) = self.1 {
             super::recent::keep(target, level, line);
         }
@@ -225,6 +242,30 @@ mod tests {
             let mut taken = Vec::new();
             assert_eq!(lines.take(&mut taken), Some(0));
             assert_eq!(taken, b"{}\n");
+        }
+    }
+
+    #[test]
+    fn other_lines_never_displace_audit_lines() {
+        let lines = Lines(Arc::new(Queue {
+            waiting: Mutex::default(),
+            arrived: Condvar::new(),
+            urgent: Condvar::new(),
+        }));
+        let access = vec![b'x'; 1 << 20];
+        let audit = vec![b'a'; 1 << 20];
+        // The second round shows that taking the lines frees their space.
+        for (audit_lines, dropped) in [(32, 6), (33, 7)] {
+            for _ in 0..10 {
+                lines.push(&access, crate::telemetry::requests::ACCESS);
+            }
+            for _ in 0..audit_lines {
+                lines.push(&audit, node_common::audit::TARGET);
+            }
+            let mut taken = Vec::new();
+            assert_eq!(lines.take(&mut taken), Some(dropped));
+            assert_eq!(taken.len(), CAPACITY + AUDIT_CAPACITY);
+            assert_eq!(&taken[CAPACITY - 1..=CAPACITY], b"xa");
         }
     }
 
