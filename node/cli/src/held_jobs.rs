@@ -8,6 +8,9 @@ use clap::Args;
 use crate::table::{bytes, table, text};
 use crate::{AdminError, OutputFormat, consent};
 
+/// The entry for the wait after a cold start. All others are held since a recovery.
+const DELETIONS: &str = "deletions";
+
 #[derive(Args)]
 pub(crate) struct HeldArgs {
     /// Resume these jobs, or all if none is named.
@@ -27,7 +30,13 @@ impl HeldArgs {
             .into_inner();
         let Some(named) = self.resume else {
             form.write(&held, show)?;
-            if !held.jobs.is_empty() {
+            if held.jobs.iter().any(|job| job.name == DELETIONS) {
+                eprintln!(
+                    "holdfast: deletions resume by themselves; if this cluster is no copy of a running one, --resume \
+                     {DELETIONS} ends the wait now"
+                );
+            }
+            if held.jobs.iter().any(|job| job.name != DELETIONS) {
                 eprintln!(
                     "holdfast: first correct the rules, transfers and settings that are out of date; then add --resume, \
                      or --resume JOB"

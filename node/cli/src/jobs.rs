@@ -26,7 +26,8 @@ enum JobsCommand {
     /// Run a job now instead of waiting for its schedule. Work deferred for safety stays deferred. `run backup` writes a
     /// snapshot of the automatic backups.
     Run(Named),
-    /// Show what the jobs that are held after a restore, rebuild or recovery would do, and resume them.
+    /// Show what the jobs that are held after a restore, rebuild or recovery would do, and resume them. The job
+    /// `deletions` stands for the wait after a cold start.
     Held(crate::held_jobs::HeldArgs),
 }
 

@@ -45,9 +45,13 @@ impl RollbackCheck<'_> {
             .set_policy(storage_policy(stored, &self.config.node.name));
 
         let backup = Backup::new(metadata.clone(), Arc::clone(&self.agreement.secret));
-        let keeper = MarkerKeeper::new(backup, Arc::clone(self.backends), self.config.node.backup.enabled);
+        let mut keeper =
+            MarkerKeeper::new(backup, Arc::clone(self.backends), self.config.node.backup.enabled);
         keeper.check_at_start(&self.locations(stored)).await?;
         wait_while_halted(&keeper, metadata, self.identity, self.administrator).await?;
+        keeper
+            .begin_wait(self.config.node.settings().cold_start_wait)
+            .await?;
         Ok(Arc::new(keeper))
     }
 

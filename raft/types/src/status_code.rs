@@ -444,6 +444,9 @@ catalogue! {
     QuorumInOneZone = "quorum-in-one-zone", Note, after 0,
         "The loss of one zone would cost the quorum."
         => "Spread the voters over three zones.";
+    DeletionsWaiting = "deletions-waiting", Note, after 0,
+        "After a cold start, deletions at providers and shared directories wait until a running original could have objected."
+        => "Wait. If the cluster is no copy, `holdfast admin jobs held --resume deletions` ends the wait.";
     KitMissing = "kit-missing", Note, after 0,
         "No recovery kit was written."
         => "Run `holdfast admin backups recovery-kit FILE`.";

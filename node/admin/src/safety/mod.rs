@@ -1,6 +1,7 @@
 //! The `Safety` service of `api/proto/safety.proto`.
 
 mod confirm_time;
+mod deletion_wait;
 mod held_work;
 mod hold;
 mod redundancy;
@@ -21,13 +22,27 @@ use crate::settings::refused;
 #[tonic::async_trait]
 impl Safety for Administrator {
     async fn list_held_jobs(&self, _: Request<ListHeldJobsRequest>) -> Result<Response<HeldJobs>, Status> {
-        Ok(Response::new(self.service()?.held_work().await?))
+        let service = self.service()?;
+        let mut held = service.held_work().await?;
+        held.jobs
+            .extend(service.waiting_deletions(&service.metadata.local())?);
+        Ok(Response::new(held))
     }
 
     async fn resume_held_jobs(&self, request: Request<JobNames>) -> Result<Response<JobNames>, Status> {
         let admin = authenticated_admin(&request)?;
         let service = self.service()?;
-        service.resume_held(&admin, &request.get_ref().names).await?;
+        let (deletions, jobs): (Vec<_>, Vec<_>) = request
+            .into_inner()
+            .names
+            .into_iter()
+            .partition(|name| name == deletion_wait::DELETIONS);
+        if deletions.is_empty() || !jobs.is_empty() {
+            service.resume_held(&admin, &jobs).await?;
+        }
+        if !deletions.is_empty() {
+            service.end_deletion_wait(&admin).await?;
+        }
         let mut held = JobNames::default();
         held.names.extend(
             service
@@ -35,6 +50,8 @@ impl Safety for Administrator {
                 .into_keys()
                 .map(str::to_owned),
         );
+        let waiting = service.waiting_deletions(&service.metadata.local())?;
+        held.names.extend(waiting.map(|job| job.name));
         Ok(Response::new(held))
     }
 

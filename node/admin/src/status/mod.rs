@@ -218,6 +218,10 @@ impl AdminService {
             ("losses", crate::losses::problems(view)),
             ("paused jobs", crate::jobs::problems(view)),
             ("held jobs", self.hold_problem(view).map(Vec::from_iter)),
+            (
+                "waiting deletions",
+                self.deletion_wait_note(view).map(Vec::from_iter),
+            ),
             ("rebuild", crate::rebuild::problem(view).map(Vec::from_iter)),
             ("budgets", crate::usage::problems(view, &policy, now.0)),
             (

@@ -84,8 +84,11 @@ impl Holder {
     }
 }
 
-/// Returns the bytes freed. Failed deletions are left for the next survey.
+/// Returns the bytes freed. Deletions that fail or must wait are left for the next survey.
 pub(super) async fn delete_files(attached: &AttachedBackend, files: &[(Name, u64, Target)]) -> u64 {
+    if attached.delays_deletions() {
+        return 0;
+    }
     let mut freed = 0;
     for batch in files.chunks(MAX_DELETE_BATCH) {
         let targets: Vec<_> = batch.iter().map(|(.., target)| target.clone()).collect();

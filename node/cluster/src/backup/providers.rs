@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use node_storage::replicas::AttachedBackend;
 use raft_machine::Fault;
+use raft_types::BackendId;
 use raft_types::records::StorageClass;
-use raft_types::{BackendId, BackendName};
 
 use super::position::Position;
 use super::shipper::Shipper;
@@ -49,12 +49,7 @@ impl Shipper {
     }
 
     fn outlives_machines(&self, target: &AttachedBackend) -> bool {
-        let name: &BackendName = target.backend.name();
-        let policy = self.backends.policy();
-        policy
-            .backends
-            .iter()
-            .any(|listed| listed.name == *name && listed.outlives_machines)
+        self.backends.policy().outlives_machines(target.backend.name())
     }
 
     /// Whether a backup file goes there before it goes to a disk. While the disks hold objects too, a shared directory

@@ -49,6 +49,13 @@ impl Shipper {
         }
         let mut has_pruned = false;
         for (backend, bytes) in shortfalls {
+            if self
+                .backends
+                .deletion_wait(&self.backup.metadata.local())?
+                .contains(backend)
+            {
+                continue;
+            }
             let is_held = RecoveryHold::on(&self.backup.metadata.local(), JOB)?.is_some();
             let exhausted = progress.pruning.exhausted.get(&backend);
             if exhausted.is_some_and(|(at, was_held)| at.age() < REST && *was_held == is_held) {

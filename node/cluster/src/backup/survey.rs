@@ -33,7 +33,7 @@ impl Shipper {
         mut position: Position,
     ) -> Result<(), Error> {
         let metadata = &self.backup.metadata;
-        let reachable: Vec<_> = self
+        let mut reachable: Vec<_> = self
             .active()?
             .into_iter()
             .filter(|id| self.backends.is_usable(*id))
@@ -42,6 +42,13 @@ impl Shipper {
         let is_first = !std::mem::replace(&mut progress.has_surveyed, true);
         // A copy on a backend that is still being attached would look missing.
         let is_all_reachable = reachable.len() == self.active()?.len();
+        // A draining backend counts as long as its files cannot be deleted. The end of the wait then causes a survey, and
+        // the drain waits for that.
+        for backend in self.backends.deletion_wait(&metadata.local())?.backends() {
+            if !reachable.is_empty() && !self.active()?.contains(&backend) {
+                reachable.push(backend.0);
+            }
+        }
         let unscrubbed_for = self.now_ms().abs_diff(position.scrubbed_ms);
         let patience = if is_all_reachable { 0 } else { INTERVAL_MS };
         let extent = if progress.scrub.is_some() {
@@ -112,8 +119,10 @@ impl Shipper {
         position.since_ms =
             archive::complete_since(&kept, position.incarnation, position.next).unwrap_or(unlisted);
         for holder in &holders {
+            let last_offsite = self.last_offsite_snapshot(holder, incarnation)?;
             let is_unneeded = |name: &Name| {
-                holder.is_draining || !is_needed(name) || position.covers_interim(name, &holder.files)
+                let is_kept = is_needed(name) || last_offsite.is_some_and(|last| name.is_needed_from(&last));
+                holder.is_draining || !is_kept || position.covers_interim(name, &holder.files)
             };
             let freed = holder.delete(is_unneeded).await;
             if holder.is_listed {
@@ -135,6 +144,18 @@ impl Shipper {
         position.surveyed = reachable;
         position.surveyed_ms = self.now_ms();
         position.save(metadata).await
+    }
+
+    /// The newest snapshot on the off-site backend, if `holder` is that one and is meant to get backups. It outlasts the
+    /// retention, because a backend whose budget is spent gets no newer one.
+    fn last_offsite_snapshot(&self, holder: &Holder, incarnation: u32) -> Result<Option<Name>, Error> {
+        if !self.backends.policy().is_offsite(holder.attached.backend.name()) {
+            return Ok(None);
+        }
+        let named = self.named()?;
+        let is_target = named.is_empty() || named.contains(&holder.attached.id);
+        Ok(archive::snapshots(&holder.files)
+            .rfind(|snapshot| is_target && snapshot.incarnation == incarnation))
     }
 
     /// Moves the `needed` files off draining backends, unless a `staying` copy is intact. Returns whether it has finished.

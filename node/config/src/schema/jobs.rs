@@ -17,6 +17,10 @@ section! {
         pub backup_hold: Duration = key(Form::TimeOrOff(hours(24 * 30))).default("48h");
         /// How often the deletion jobs check for work.
         pub interval: Duration = key(Form::Time(millis(10), hours(1))).default("10s");
+        /// How long deletions at providers and shared directories wait after a start of all nodes. If unset, 20 minutes,
+        /// or 2 hours under a request budget. With less, a copy of the cluster can delete what its original serves.
+        /// Set the same value on every node.
+        cold_start_wait: Option<Duration> = key(Form::TimeOrOff(hours(24))).local();
     }
 
     /// Garbage collection of unreferenced data.

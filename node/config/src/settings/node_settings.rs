@@ -29,6 +29,8 @@ pub struct NodeSettings {
     pub has_block_cache_size: bool,
     /// `metadata.block_cache_size`.
     pub block_cache_size: usize,
+    /// `garbage.cold_start_wait`.
+    pub cold_start_wait: Option<Duration>,
     /// `cluster.max_round_trip`; `None` without a `cluster` section.
     pub max_round_trip: Option<Duration>,
     /// `cluster.digest_interval`; `None` without a `cluster` section.
@@ -55,6 +57,7 @@ impl NodeSettings {
             has_cache_size: root.cache.max_size.is_given(),
             has_block_cache_size: root.metadata.block_cache_size.is_given(),
             block_cache_size: root.metadata.block_cache_size.value(),
+            cold_start_wait: root.garbage.cold_start_wait.value(),
             max_round_trip: root.cluster.max_round_trip.checked().copied(),
             digest_interval: root.cluster.digest_interval.checked().copied(),
             has_digest_interval: root.cluster.digest_interval.is_given(),

@@ -20,6 +20,7 @@ use super::incarnations::{self, Spared};
 use super::keyring_name::KeyringName;
 use super::make::{BucketKeys, KeysError};
 use super::{delta, holders, keyring_object};
+use crate::replicas::markers::Conflict;
 use crate::replicas::{AttachedBackend, StallTimer};
 
 /// How long the next copy of a keyring is waited for once one is verified. The first writes of all buckets wait
@@ -37,6 +38,26 @@ impl BucketKeys {
     /// # Errors
     /// It could not be written; the one that is there stays.
     pub async fn keep_keyring(&self) -> Result<(), KeysError> {
+        let wait = self
+            .backends
+            .deletion_wait(&self.metadata.local())
+            .map_err(ContentsError::from)?;
+        self.uncleared.lock().extend(wait.backends());
+        let is_wait_over = self.uncleared.lock().iter().any(|id| !wait.contains(*id));
+        if is_wait_over
+            && Conflict::read(&self.metadata.local())
+                .map_err(ContentsError::from)?
+                .is_none()
+        {
+            // Only a write removes old keyrings, also those of ended quarantines.
+            self.cleared_quarantines.store(0, Ordering::Relaxed);
+            self.restore_keyring().await?;
+            self.uncleared.lock().retain(|id| wait.contains(*id));
+        }
+        self.sync_keyring().await
+    }
+
+    async fn sync_keyring(&self) -> Result<(), KeysError> {
         // A rebuild that is not accepted may be made again, from the keyring that is there.
         if queries::rebuild_pending(&self.metadata.local()).map_err(ContentsError::from)? {
             return Ok(());

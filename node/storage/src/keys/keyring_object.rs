@@ -115,6 +115,10 @@ async fn remove(
     which: fn(Ordering) -> bool,
     is_spared: impl Fn(u64) -> bool,
 ) {
+    if attached.delays_deletions() {
+        // The leader writes the keyring again when the wait is over.
+        return;
+    }
     let removed = async {
         let key = key_of(&attached.prefix, name)?;
         let mut targets = beside(attached, &key, Listing::Versions, which).await?;

@@ -152,6 +152,8 @@ pub struct BucketKeys {
     /// The number of ended quarantines whose keyrings this process has cleaned up. The metadata does not record whether
     /// another process has done so.
     pub(super) cleared_quarantines: AtomicUsize,
+    /// The backends that may keep old keyrings because their deletions have waited.
+    pub(super) uncleared: parking_lot::Mutex<std::collections::BTreeSet<raft_types::BackendId>>,
     /// Set once the recorded keyring is known to belong to this incarnation.
     pub(super) owns_keyring: AtomicBool,
     /// Whether the key files showed a shut-out when this node started.
@@ -211,6 +213,7 @@ impl BucketKeys {
             making: tokio::sync::Mutex::new(()),
             holders: Holders::default(),
             cleared_quarantines: AtomicUsize::new(0),
+            uncleared: parking_lot::Mutex::default(),
             owns_keyring: AtomicBool::new(false),
             was_shut_out: AtomicBool::new(false),
             last_full_write: parking_lot::Mutex::new(None),

@@ -125,6 +125,12 @@ impl AttachedBackend {
         self.marker.as_deref()
     }
 
+    /// Whether deletions wait after a cold start. A row that cannot be read is left for the deletion to report.
+    pub fn delays_deletions(&self) -> bool {
+        self.marker()
+            .is_some_and(|marker| marker.delays_deletions().unwrap_or(false))
+    }
+
     /// The identity that the backend must have.
     pub fn identity(&self) -> &Identity {
         self.guard.expected()

@@ -55,6 +55,8 @@ pub enum JobRow<'a> {
     Marker(BackendId),
     /// What the cluster knows of other histories on its backends.
     MarkerConflict,
+    /// The backends at which deletions wait after a cold start.
+    DeletionWait,
 }
 
 /// What a restore, a rebuild or `holdfast recover` does with a row's value.
@@ -102,6 +104,7 @@ impl<'a> JobRow<'a> {
             Self::Spending(work, backend) => format!("{work}-spending/{backend}"),
             Self::Marker(backend) => format!("marker-{backend}"),
             Self::MarkerConflict => "marker-conflict".to_owned(),
+            Self::DeletionWait => "deletion-wait".to_owned(),
         }
     }
 
@@ -130,6 +133,7 @@ impl<'a> JobRow<'a> {
             Self::Spending(work, backend),
             Self::Marker(backend),
             Self::MarkerConflict,
+            Self::DeletionWait,
         ];
         let sources = id.parse().ok().map(Self::RecoverySources);
         let found = candidates
@@ -146,6 +150,8 @@ impl<'a> JobRow<'a> {
             Self::BackupPosition | Self::BackupOutage | Self::Marker(_) | Self::RecoveryHold => {
                 OnRecovery::Cleared
             }
+            // A recovery takes the backends from any other instance of the cluster.
+            Self::DeletionWait => OnRecovery::Cleared,
             // These name the positions or the incarnation that they apply to.
             Self::RemovalOrder(_) | Self::Completeness(_) => OnRecovery::Kept,
             // The times of the recovered rows are relative to these. An old expiry clock only ends data later.
@@ -178,6 +184,7 @@ impl<'a> JobRow<'a> {
             | Self::ExpiryClock
             | Self::LatestRewind
             | Self::Marker(_)
+            | Self::DeletionWait
             | Self::MarkerConflict => OnDamage::Fail,
             // It says which site was the primary, which decides a promotion.
             Self::Comparisons(_) => OnDamage::Fail,
@@ -258,6 +265,7 @@ mod tests {
             ),
             (JobRow::Marker(backend), "marker-12"),
             (JobRow::MarkerConflict, "marker-conflict"),
+            (JobRow::DeletionWait, "deletion-wait"),
         ] {
             assert_eq!(row.name(), name);
             assert_eq!(JobRow::parse(name), row);

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use node_backend::listing::MAX_DELETE_BATCH;
 use node_backend::{Error as BackendError, Listing};
 use node_server::lifecycle::AssembleError as Error;
 use node_storage::replicas::AttachedBackend;
@@ -12,7 +13,7 @@ use node_storage::replicas::markers::Evidence;
 use prost::Message;
 use raft::LogSegment;
 
-use super::MarkerKeeper;
+use super::{MarkerKeeper, marker_of};
 use crate::backup::SealedReader;
 use crate::backup::archive::{self, Name};
 use crate::backup::holder::Holder;
@@ -93,8 +94,10 @@ impl MarkerKeeper {
         holder
             .targets
             .retain(|(name, ..)| is_discarded(name) || *name == Name::HEAD);
-        if holder.delete(|_| true).await < holder.bytes() {
-            return Err("cannot delete the backup files of a discarded history".into());
+        let targets = Vec::from_iter(holder.targets.into_iter().map(|(.., target)| target));
+        let marker = marker_of(attached)?;
+        for batch in targets.chunks(MAX_DELETE_BATCH) {
+            marker.delete_discarded(batch).await?;
         }
         Ok(())
     }

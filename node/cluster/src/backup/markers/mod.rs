@@ -1,5 +1,8 @@
 //! The leader's task that keeps the backends' markers close behind the log (ADR 75). It also runs without backups.
+//!
+//! An idle leader still reads the markers of providers and shared directories, to notice a copy of the cluster.
 
+mod cold_start;
 mod divergence;
 mod foreign_files;
 mod startup;
@@ -11,7 +14,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use node_server::lifecycle::{AssembleError as Error, chain};
 use node_storage::jobs::{BackgroundTask, StepError, next_tick};
-use node_storage::replicas::markers::{Conflict, ConflictState, Marker, MarkerError};
+use node_storage::replicas::markers::{Conflict, ConflictState, DeletionWait, Marker, MarkerError};
 use node_storage::replicas::{AttachedBackend, Backends};
 use parking_lot::Mutex;
 use raft_machine::{Fault, queries};
@@ -21,6 +24,7 @@ use raft_types::current::Feature;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::task::JoinSet;
 
+use self::cold_start::FirstMarker;
 pub use self::startup::Location;
 use super::tail::is_change;
 use super::{Backup, budget};
@@ -34,6 +38,8 @@ const LONGEST_INTERVAL: Duration = Duration::from_hours(24);
 const FILES_PER_MARKER: u64 = 10;
 /// Doubles with each failure, up to the interval.
 const FIRST_RETRY: Duration = Duration::from_secs(5);
+/// A failed read is repeated this often within a read interval.
+const READ_TRIES: u32 = 10;
 
 #[derive(Debug)]
 pub struct MarkerKeeper {
@@ -43,6 +49,10 @@ pub struct MarkerKeeper {
     has_backups: bool,
     /// Each backend has its own lock, so one that hangs holds up no other.
     progress: Mutex<BTreeMap<BackendId, Arc<AsyncMutex<Progress>>>>,
+    /// The backends at which deletions have waited ever since this node started.
+    own_wait: Mutex<DeletionWait>,
+    /// `garbage.cold_start_wait`.
+    wait_length: Option<Duration>,
 }
 
 /// When either of these changes, the leader starts over on every backend.
@@ -61,6 +71,9 @@ struct Progress {
     covered: Option<u64>,
     not_before: Option<Instant>,
     failures: u32,
+    /// When the marker must be read again. `None` for a disk, and before the first renewal.
+    read_at: Option<Instant>,
+    first_marker: FirstMarker,
 }
 
 impl Progress {
@@ -68,6 +81,7 @@ impl Progress {
         if self.situation != *situation {
             *self = Self {
                 situation: situation.clone(),
+                first_marker: self.first_marker,
                 ..Self::default()
             };
         }
@@ -100,6 +114,8 @@ impl MarkerKeeper {
             backends,
             has_backups,
             progress: Mutex::default(),
+            own_wait: Mutex::default(),
+            wait_length: None,
         }
     }
 
@@ -114,6 +130,7 @@ impl MarkerKeeper {
     async fn tick(self: &Arc<Self>, tasks: &mut JoinSet<()>) -> Result<(), MarkerError> {
         self.end_halt().await?;
         self.follow_divergence().await?;
+        self.end_wait().await?;
         let Some(situation) = self.situation()? else {
             return Ok(());
         };
@@ -122,15 +139,41 @@ impl MarkerKeeper {
                 continue;
             };
             progress.enter(&situation);
-            let has_waited = progress.not_before <= Some(raft_time::monotonic());
-            if has_waited && progress.covered < Some(self.backup.metadata.applied_index()) {
+            let now = raft_time::monotonic();
+            let may_have_changed = progress.covered < Some(self.backup.metadata.applied_index());
+            let is_renewal_due = may_have_changed && progress.not_before <= Some(now);
+            if is_renewal_due || progress.read_at.is_some_and(|at| at <= now) {
                 let keeper = Arc::clone(self);
                 tasks.spawn(async move {
-                    warn_of(&attached, keeper.renew_if_changed(&attached, &mut progress).await);
+                    if is_renewal_due {
+                        warn_of(&attached, keeper.renew_if_changed(&attached, &mut progress).await);
+                    }
+                    if progress.read_at.is_some_and(|at| at <= now) {
+                        keeper.reread(&attached, &mut progress).await;
+                    }
                 });
             }
         }
         Ok(())
+    }
+
+    /// Reads a marker that needs no renewal. A foreign one is stored as a conflict, and the next tick blocks it.
+    async fn reread(&self, attached: &AttachedBackend, progress: &mut Progress) {
+        let Some(marker) = attached.marker() else { return };
+        let mut delay = self.read_interval(attached);
+        match marker.check().await {
+            Ok(_) => {}
+            // Also if it was blocked before: the other side may have been writing its own marker at that moment.
+            Err(MarkerError::Conflict) => {
+                progress.covered = None;
+                progress.not_before = None;
+            }
+            Err(error) => {
+                tracing::warn!(backend = %attached.backend.name(), error = chain(&error), "cannot check the marker");
+                delay /= READ_TRIES;
+            }
+        }
+        progress.read_at = Some(raft_time::monotonic() + delay);
     }
 
     /// A node that starts cannot tell whether others serve, so it halts on a conflict. This node serves, and lets it go on.
@@ -231,7 +274,12 @@ impl MarkerKeeper {
             delay = ExponentialBackoff::new(FIRST_RETRY, delay).delay(progress.failures);
             progress.failures += 1;
         }
-        progress.not_before = Some(raft_time::monotonic() + delay);
+        let now = raft_time::monotonic();
+        progress.not_before = Some(now + delay);
+        let is_shared = self.backends.policy().outlives_machines(attached.backend.name());
+        if is_shared && (outcome.is_ok() || progress.read_at.is_none()) {
+            progress.read_at = Some(now + self.read_interval(attached));
+        }
         outcome
     }
 
@@ -259,6 +307,7 @@ impl MarkerKeeper {
             checked = marker.check().await?;
         }
         let advanced = marker.advance(checked).await;
+        progress.first_marker.record(&advanced);
         // A full backend must not lose its backups to a marker that does not fit.
         progress.is_taken_over |= matches!(advanced, Ok(()) | Err(MarkerError::Write(_)));
         Ok(advanced?)

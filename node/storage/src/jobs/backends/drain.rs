@@ -14,6 +14,7 @@ use crate::jobs::garbage::sweep::Swept;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Shared};
 use crate::replicas::AttachedBackend;
+use crate::replicas::markers::HELD_AFTER_START;
 
 pub(crate) struct Drain;
 
@@ -84,6 +85,11 @@ impl Shared {
         }
         if row.is_abandoned() {
             self.forget_contents(backend, pass, stopped).await?;
+        }
+        let wait = self.backends.deletion_wait(&self.metadata.local())?;
+        if wait.contains(backend) && !row.is_abandoned() {
+            pass.hold(HELD_AFTER_START, 0);
+            return Ok(());
         }
         let obstacles = obstacles(&self.metadata.local(), backend, &row)?;
         if !obstacles.is_empty() {

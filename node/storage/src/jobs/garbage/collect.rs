@@ -16,10 +16,12 @@ use raft_types::{BackendId, Incarnation, PhysicalKey};
 use tokio::sync::watch;
 
 use super::deletion::delete_attempts;
+use super::offsite_hold::HELD_FOR_OFFSITE;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::scheduling::stuck::{Halves, met_broken_row};
 use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Shared, millis};
 use crate::replicas::AttachedBackend;
+use crate::replicas::markers::HELD_AFTER_START;
 
 /// Results of completed uploads that are forgotten in one step.
 const EXPIRE_STEP: u32 = 100;
@@ -202,6 +204,11 @@ impl Shared {
     /// backend fails as a whole.
     pub(crate) async fn collect_from(&self, attached: &AttachedBackend, stopped: &watch::Receiver<bool>) {
         let pass = self.begin_pass(JobId::Collect, Some(attached.id));
+        match self.hold_all_garbage(attached, &pass, stopped).await {
+            Ok(false) => {}
+            Ok(true) => return,
+            Err(error) => return pass.fail(&error),
+        }
         let mut after = match self.end_of_held_garbage(attached.id) {
             Ok(end) => end,
             Err(fault) => return pass.fail(&fault.into()),
@@ -230,6 +237,33 @@ impl Shared {
                 Err(error) => return pass.fail(&error),
             }
         }
+    }
+
+    /// Returns whether all of the backend's garbage must stay for now, and shows why.
+    async fn hold_all_garbage(
+        &self,
+        attached: &AttachedBackend,
+        pass: &Pass,
+        stopped: &watch::Receiver<bool>,
+    ) -> Result<bool, JobError> {
+        let reason = if self.delays_deletions(attached) {
+            HELD_AFTER_START
+        } else if self.is_offsite_blocked(attached, stopped).await? {
+            HELD_FOR_OFFSITE
+        } else {
+            return Ok(false);
+        };
+        let garbage = queries::backend_counters(&self.metadata.local(), attached.id)?.garbage;
+        pass.set_remaining(garbage);
+        if garbage > 0 {
+            pass.hold(reason, garbage);
+        }
+        Ok(true)
+    }
+
+    /// Whether deletions from the backend wait after a cold start. Costs no lookup for a disk.
+    pub(crate) fn delays_deletions(&self, attached: &AttachedBackend) -> bool {
+        self.backends.policy().outlives_machines(attached.backend.name()) && attached.delays_deletions()
     }
 
     /// One batch of deletions on a backend: of what died after the row `after`. Says where the next one

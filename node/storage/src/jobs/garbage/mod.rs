@@ -9,6 +9,7 @@ pub(super) mod collect;
 pub(super) mod deletion;
 pub(super) mod discard;
 pub(super) mod event_backlog;
+mod offsite_hold;
 pub(super) mod relabel;
 pub(super) mod shortage;
 pub(super) mod sweep;

@@ -22,6 +22,7 @@ use crate::jobs::scheduling::per_backend::PerBackend;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, JobId, Shared, millis};
 use crate::replicas::AttachedBackend;
+use crate::replicas::markers::HELD_AFTER_START;
 
 /// Sweeps that are carried out on one view.
 const SWEEPS_PER_LOOK: usize = 16;
@@ -144,6 +145,9 @@ impl Shared {
             }
             let swept = if task.pass == SweepPass::First && task.reach == SweepReach::Epoch {
                 Ok(Swept::Clean)
+            } else if self.delays_deletions(attached) {
+                pass.hold(HELD_AFTER_START, 1);
+                continue;
             } else {
                 self.sweep(attached, task, stopped).await
             };
@@ -183,7 +187,7 @@ impl Shared {
         due: &[SweepTask],
         stopped: &watch::Receiver<bool>,
     ) -> Result<(), JobError> {
-        if !self.is_short_of_space(attached.id) {
+        if !self.is_short_of_space(attached.id) || self.delays_deletions(attached) {
             return Ok(());
         }
         let mut waiting: Vec<_> = sealed.outstanding(attached.id).collect();
@@ -210,6 +214,9 @@ impl Shared {
 
     /// Finds what a backend has kept in epochs that are forgotten. Tried once: each try lists all that lies there.
     pub(crate) async fn sweep_ended(&self, attached: &AttachedBackend, stopped: &watch::Receiver<bool>) {
+        while self.delays_deletions(attached) && !*stopped.borrow() {
+            tokio::time::sleep(self.times.tick).await;
+        }
         let task = SweepTask::ended_epochs(self.incarnation.counter);
         let warn = |error: &(dyn std::error::Error + 'static)| {
             tracing::warn!(backend = %attached.backend.name(), error, "failed to sweep ended epochs; request the \

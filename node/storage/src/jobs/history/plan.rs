@@ -8,6 +8,7 @@ use raft_types::BackendId;
 
 use crate::jobs::garbage::shortage::{SAMPLE, Unplaced};
 use crate::node_report::Demand;
+use crate::replicas::markers::DeletionWait;
 use crate::replicas::{
     BackendView, EvictionPlanner, EvictionTarget, HistoryCuts, Space, extend_cut, max_headroom,
 };
@@ -21,6 +22,8 @@ pub(super) struct Planner {
     pub(super) measured: BTreeMap<BackendId, Space>,
     /// The disks on which writes cost no history until they have been measured again.
     pub(super) unconfirmed: BTreeSet<BackendId>,
+    /// The backends on which evicted history would free nothing yet.
+    pub(super) waiting: DeletionWait,
     /// The bytes that clients have sent in the last minute.
     pub(super) received: u64,
     pub(super) metadata_shortfall: u64,
@@ -166,6 +169,10 @@ impl Planner {
         let total: u64 = sizes.iter().sum();
         if !is_short(total) {
             return Ok(Some(HistoryCuts::new()));
+        }
+        if self.waiting.contains(space.backend) {
+            let fits = sizes.first().is_none_or(|size| *size <= space.free());
+            return Ok(fits.then(HistoryCuts::new));
         }
         let available = self
             .eviction

@@ -239,6 +239,7 @@ impl Relief {
         }
         spaces.sort_by_key(|space| Reverse(space.free().saturating_add(space.garbage)));
         Ok(Planner {
+            waiting: shared.backends.deletion_wait(&eviction.view)?,
             eviction,
             survey,
             spaces,

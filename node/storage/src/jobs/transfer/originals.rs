@@ -103,6 +103,9 @@ impl Run {
         let Some(backend) = backend.filter(|backend| backend.takes_writes()) else {
             return Err(RewriteError::Wait("the leader cannot use the backend"));
         };
+        if backend.delays_deletions() {
+            return Err(RewriteError::Wait(crate::replicas::markers::HELD_AFTER_START));
+        }
         backend.confirm_store(&*self.source.store().await?).await?;
         Ok(backend.confirm_marker().await?)
     }

@@ -32,17 +32,31 @@ impl MarkerGuard {
 }
 
 impl Marker {
-    /// Like [`check`](Self::check), with the error of the `operation` that must not be sent.
+    /// Fails if `operation` could destroy another history's data.
     pub(crate) async fn permit(&self, operation: Operation) -> Result<()> {
+        if operation == Operation::Delete {
+            match self.delays_deletions() {
+                Ok(false) => {}
+                Ok(true) => return Err(self.refusal(operation, MarkerError::Waiting)),
+                Err(fault) => return Err(self.refusal(operation, fault.into())),
+            }
+        }
+        self.confirm(operation).await
+    }
+
+    /// Like [`check`](Self::check), with the error of the `operation` that must not be sent.
+    pub(super) async fn confirm(&self, operation: Operation) -> Result<()> {
         match Box::pin(self.check()).await {
             Ok(_) => Ok(()),
             // A put does not pass the error on: a denied put suggests a full backend, and costs older backups.
             Err(MarkerError::Read(error)) if operation == Operation::Delete => Err(error),
-            Err(error) => {
-                let refusal = Error::new(ErrorKind::Unavailable, operation, self.backend.name());
-                Err(refusal.with_source(error).unsent())
-            }
+            Err(error) => Err(self.refusal(operation, error)),
         }
+    }
+
+    fn refusal(&self, operation: Operation, cause: MarkerError) -> Error {
+        let refusal = Error::new(ErrorKind::Unavailable, operation, self.backend.name());
+        refusal.with_source(cause).unsent()
     }
 }
 

@@ -10,6 +10,7 @@ mod offline;
 mod rows;
 #[cfg(test)]
 mod tests;
+mod wait;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -30,6 +31,7 @@ use self::object::Stamp;
 pub use self::offline::is_blocked;
 use self::offline::read_stamp;
 pub use self::rows::{Conflict, ConflictState, DiscardedHistory, Evidence};
+pub use self::wait::{DeletionWait, HELD_AFTER_START};
 use crate::metadata::Metadata;
 
 type IdentityGuard = Arc<Guard<Breaker<Arc<dyn Backend>>>>;
@@ -38,6 +40,8 @@ type IdentityGuard = Arc<Guard<Breaker<Arc<dyn Backend>>>>;
 pub enum MarkerError {
     #[error("the backends have changes that this metadata lacks; see `holdfast admin status`")]
     Conflict,
+    #[error("{}", HELD_AFTER_START)]
+    Waiting,
     #[error("cannot read the backend's marker")]
     Read(#[source] node_backend::Error),
     #[error("cannot write the backend's marker")]
@@ -105,6 +109,18 @@ impl Marker {
             return Err(MarkerError::Conflict);
         }
         Ok(Checked(found))
+    }
+
+    /// Whether deletions from this backend [wait](DeletionWait).
+    pub fn delays_deletions(&self) -> Result<bool, Fault> {
+        Ok(DeletionWait::read(&self.metadata.local())?.contains(self.id()))
+    }
+
+    /// Deletes backup files of the [discarded history](Self::discarded_backups). They must go before the next marker,
+    /// which a [`DeletionWait`] needs to end, so only a conflict stops this.
+    pub async fn delete_discarded(&self, targets: &[Target]) -> node_backend::Result<()> {
+        self.confirm(Operation::Delete).await?;
+        self.backend.delete(targets).await?.into_iter().collect()
     }
 
     /// Commits and writes the next value.

@@ -20,14 +20,14 @@ struct Row {
     value: Bytes,
 }
 
-fn current_incarnation(tables: &impl ReadTables) -> Result<IncarnationCounter, Fault> {
+pub(super) fn current_incarnation(tables: &impl ReadTables) -> Result<IncarnationCounter, Fault> {
     let identity = queries::identity(tables)?;
     Ok(identity
         .map(|identity| identity.incarnation.counter)
         .unwrap_or_default())
 }
 
-fn read<T: Message + Default>(
+pub(super) fn read<T: Message + Default>(
     tables: &impl ReadTables,
     kind: JobRow<'static>,
     incarnation: IncarnationCounter,
@@ -43,7 +43,7 @@ fn read<T: Message + Default>(
 }
 
 /// Changes a row by compare-and-set, and returns its new value. Sends no command if `change` leaves it as it is.
-async fn update<T>(
+pub(super) async fn update<T>(
     metadata: &Metadata,
     kind: JobRow<'static>,
     change: impl Fn(&mut T),

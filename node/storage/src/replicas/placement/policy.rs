@@ -84,6 +84,13 @@ impl StoragePolicy {
         row.kind == "fs" || self.is_node_disk(&row.name)
     }
 
+    /// Whether the backend is a provider or a shared directory.
+    pub fn outlives_machines(&self, name: &BackendName) -> bool {
+        self.backends
+            .iter()
+            .any(|listed| listed.outlives_machines && listed.name == *name)
+    }
+
     pub(crate) fn is_local(&self, name: &BackendName) -> bool {
         self.backends
             .iter()
