@@ -2,7 +2,7 @@
 
 use cluster_tests::machine::{Machine, PATIENCE, grown};
 use cluster_tests::proxy::Link;
-use cluster_tests::wait;
+use cluster_tests::{tools, wait};
 
 use super::whole_sites::{empty_site, endpoint, invite, join, paired, switch, until_get, until_sent};
 
@@ -65,4 +65,29 @@ async fn slow_a_standby_claims_no_purged_key() {
     wait::until_true("a claim", PATIENCE, || claims_completeness(&b)).await;
     b.admin("buckets history purge bucket key --yes").expect(0);
     assert!(!claims_completeness(&b));
+}
+
+/// The copy and the original take turns on one machine, so both lead in the same term.
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_the_standby_gets_back_what_a_copy_of_the_primary_removed() {
+    let (mut a, b, key) = paired().await;
+    let at_b = b.client(&key);
+    a.client(&key).put("/bucket/key", "x").await.expect(200);
+    until_sent(&a).await;
+    a.process = None;
+    let mut save = std::process::Command::new("cp");
+    tools::succeed(save.arg("-a").arg(a.path("var")).arg(a.path("original")));
+
+    a.serve();
+    until_sent(&a).await;
+    a.client(&key).delete("/bucket/key").await.expect(204);
+    until_get(&at_b, "/bucket/key", 404).await;
+    a.process = None;
+    std::fs::remove_dir_all(a.path("var")).unwrap();
+    std::fs::rename(a.path("original"), a.path("var")).unwrap();
+
+    a.serve();
+    until_get(&at_b, "/bucket/key", 200).await;
+    until_sent(&a).await;
+    wait::until_true("a claim", PATIENCE, || claims_completeness(&b)).await;
 }

@@ -16,6 +16,7 @@ use raft_types::{BucketId, MillisUtc, ObjectKey, Record};
 use super::channel::decode;
 use super::control::refused;
 use super::removals::{covered, require_standby};
+use super::terms;
 use crate::service::{AdminService, fault, require};
 
 /// Rows that are written at once, so that they share log entries.
@@ -27,6 +28,14 @@ pub(super) fn read(view: &View, pair: &PairRecord, bucket: BucketId) -> Result<O
     let stored = job_rows::read(view, JobRow::Completeness(bucket), Completeness::decode)?;
     let instance = replication::instance(view, bucket)?;
     Ok(stored.filter(|stored| stored.pair_revision == pair.revision && stored.instance == instance))
+}
+
+/// The time up to which the bucket is complete, if that is known.
+pub(super) fn claim(view: &View, pair: &PairRecord, bucket: BucketId) -> Result<Option<MillisUtc>, Fault> {
+    if terms::conflict(view, pair)?.is_some() {
+        return Ok(None);
+    }
+    Ok(read(view, pair, bucket)?.and_then(|record| record.until()))
 }
 
 pub(super) async fn serve(service: &AdminService, pair: &PairRecord, request: Bytes) -> Result<Bytes, Error> {
@@ -124,7 +133,7 @@ fn clear(view: &View, bucket: BucketId) -> Result<Option<Command>, Fault> {
 }
 
 /// Repeats a compare-and-set that has lost against a concurrent one.
-async fn update<F>(service: &AdminService, command_for: F) -> Result<(), Error>
+pub(super) async fn update<F>(service: &AdminService, command_for: F) -> Result<(), Error>
 where
     F: FnOnce(&View) -> Result<Option<Command>, Fault> + Clone + Send + 'static,
 {

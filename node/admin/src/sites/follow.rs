@@ -24,6 +24,7 @@ use super::channel::Channel;
 use super::control::{self, refused};
 use super::{
     catalog, channel, completeness, demotion, frontier, local_settings, pairing, removals, status, switching,
+    terms,
 };
 use crate::administrator::Administrator;
 use crate::service::{AdminService, fault};
@@ -56,6 +57,7 @@ impl Administrator {
         tasks.spawn(ExchangeWithSite {
             administrator: Arc::clone(&self),
             has_failed: false,
+            reporter: terms::TermReporter::default(),
         });
         tasks.spawn(frontier::SendFrontiers::new(Arc::clone(&self)));
         tasks.spawn(EndOverdueSwitch(self));
@@ -66,6 +68,7 @@ impl Administrator {
 struct ExchangeWithSite {
     administrator: Arc<Administrator>,
     has_failed: bool,
+    reporter: terms::TermReporter,
 }
 
 impl BackgroundTask for ExchangeWithSite {
@@ -81,7 +84,7 @@ impl BackgroundTask for ExchangeWithSite {
         if !service.metadata.leads() || service.local_pair().is_none() {
             return Ok(());
         }
-        let result = exchange(service).boxed().await;
+        let result = exchange(service, &mut self.reporter).boxed().await;
         let had_failed = std::mem::replace(&mut self.has_failed, result.is_err());
         if had_failed && result.is_ok() && status::hold(service)?.is_none() {
             // The standby may have been restored during the break. If this fails, the next refresh finds out.
@@ -147,11 +150,19 @@ async fn greet_and_cover(
 }
 
 /// Returns the first problem.
-async fn exchange(service: &AdminService) -> Result<Option<String>, Error> {
+async fn exchange(
+    service: &AdminService,
+    reporter: &mut terms::TermReporter,
+) -> Result<Option<String>, Error> {
     let (mut pair, channel) = control::connect(service).await?;
     let other = greet_and_cover(service, &mut pair, &channel).boxed().await?;
     let mut problems = Vec::from_iter(status::role_problem(&pair, &other));
     problems.extend(catalog::sync(service, &pair, &channel).boxed().await?);
+    // The report precedes the removals, so that no copy of this site removes anything unnoticed.
+    if pair.state.sends() && other.state.receives() {
+        problems.extend(reporter.report(service, &pair, &channel).boxed().await?);
+    }
+    problems.extend(terms::problem(service, &pair)?);
     if status::hold(service)?.is_none() {
         problems.extend(removals::send(service, &channel).boxed().await?);
     }
@@ -204,6 +215,7 @@ async fn serve(service: &AdminService, caller: &Caller, request: SiteRequest) ->
             removals::compare(service).boxed().await?;
             Vec::new()
         }
+        (ControlRequest::Term(report), true) => return terms::serve(service, &pair, report).boxed().await,
         (ControlRequest::Join(join), false) => {
             pairing::accept(service, pair.clone(), key, *join).boxed().await?
         }

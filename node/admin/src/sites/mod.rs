@@ -13,6 +13,7 @@ mod removal_order;
 mod removals;
 mod status;
 mod switching;
+mod terms;
 mod windows;
 
 use api_admin::authenticated_admin;

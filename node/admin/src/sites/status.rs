@@ -14,7 +14,7 @@ use raft_types::pair::{PairRecord, PairState};
 use raft_types::replication::Kind;
 use raft_types::{BucketId, MillisUtc, PrincipalName};
 
-use super::{catalog, completeness, control, local_settings, removals, windows};
+use super::{catalog, completeness, control, local_settings, removals, terms, windows};
 use crate::service::{AdminService, fault};
 
 const MAX_LAG_MS: u64 = 15 * 60_000;
@@ -70,8 +70,7 @@ fn read_bucket(view: &View, id: BucketId, now: MillisUtc) -> Result<Bucket, Faul
     bucket.sse_c_versions = stored.failed - queue.site.failed;
     bucket.lag_ms = queue.lag.as_millis() as u64;
     if !pair.state.sends() {
-        let known = completeness::read(view, &pair, id)?;
-        bucket.shown.complete_until_ms = known.and_then(|known| known.until()).map(|time| time.0);
+        bucket.shown.complete_until_ms = completeness::claim(view, &pair, id)?.map(|time| time.0);
     } else if let Some(last) = last_comparison(view, id)? {
         bucket.shown.compared_ms = Some(last.finished);
         bucket.is_compared = last.request >= sender::wake_count(view, id)?;
@@ -153,6 +152,7 @@ pub(super) fn describe(service: &AdminService, pair: &PairRecord) -> Result<Site
     status.problems.extend(hold(service)?);
     let full = completeness::space_problem(&service.metadata.local(), pair);
     status.problems.extend(full.map_err(fault)?);
+    status.problems.extend(terms::problem(service, pair)?);
     status.warnings.extend(unsent_removals(service, 0)?);
     if pair.state == PairState::Primary {
         let protected = windows::warnings(&service.metadata.local(), service.metadata.agreed_now());

@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use super::channel::Channel;
 use super::control::{self, refused};
 use super::status::{self, Bucket, ONLY_THERE};
-use super::{catalog, local_settings, removals};
+use super::{catalog, local_settings, removals, terms};
 use crate::service::{AdminService, fault};
 use crate::{LONGEST_WAIT, LOOK_EVERY};
 
@@ -72,6 +72,9 @@ async fn switch(
     }
     check_standby(service, &pair, channel).await.map_err(refused)?;
     if let Some(why) = catalog_delay(service, &pair, channel).await {
+        return waiting(service, why, options.is_comparing).await;
+    }
+    if let Some(why) = terms::switch_delay(channel).boxed().await? {
         return waiting(service, why, options.is_comparing).await;
     }
     if let Some(why) = status::unsent_removals(service, MAX_UNSENT_REMOVALS)? {

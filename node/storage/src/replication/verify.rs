@@ -181,15 +181,22 @@ impl Link {
         let is_earlier = origin.version.incarnation < self.goal.incarnation.counter;
         let is_outdated =
             listed.is_null && result.outdated_nulls.get(&listed.key) >= Some(&listed.replica.rank());
+        let is_later = origin.version.index > view.applied_index() && self.may_have_sent(origin);
         let kind = match remote.finding {
             _ if is_outdated || result.removed.contains(&origin) => return,
             Some(Kind::Unsent) if self.pair.is_some() => Kind::Unsent,
-            _ if is_ours && !is_earlier && origin.version.index > view.applied_index() => return,
+            _ if is_ours && !is_earlier && is_later => return,
             _ if is_ours && is_earlier && written_at(listed) >= self.recovered => Kind::Forgotten,
             Some(Kind::Unsent) => Kind::Unsent,
             _ => Kind::OnlyThere,
         };
         result.add(listed, kind, kind.text());
+    }
+
+    /// The leader sends only what it has applied. So in a site pair, a later version is from a copy of this site.
+    fn may_have_sent(&self, origin: Origin) -> bool {
+        let metadata = &self.gateway.parts.metadata;
+        self.pair.is_none() || !metadata.leads() || origin.version.index <= metadata.local().applied_index()
     }
 
     async fn difference(

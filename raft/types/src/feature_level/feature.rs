@@ -150,6 +150,8 @@ features! {
     FullBackends since 11: "a write is refused if a full backend would leave it with fewer replicas",
     /// Every node deducts from a backend's quota the finished replicas without a row that sweeps have kept.
     KeptReplicas since 11: "replicas that the sweep keeps are counted against the quota",
+    /// A standby stores the term of the primary's leader.
+    PrimaryTerms since 11: "a standby that hears from two primaries stops claiming to be complete",
     /// The leader drops undelivered events, instead of the state machine at a fixed size.
     EventBacklog since 11: "undelivered events are kept up to a configurable limit, by default 1 GiB",
 }

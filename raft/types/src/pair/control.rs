@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 
+use super::terms::TermReport;
 use super::{PairState, SiteAddress};
 use crate::MillisUtc;
 use crate::codec::{choice, record};
 
 choice! {
-    /// Each returns a [`Greeting`]. None states the caller's role, which a stolen key could forge.
+    /// Each but `Term` returns a [`Greeting`]. None states the caller's role, which a stolen key could forge.
     pub enum ControlRequest {
         1 => Hello,
         /// Also tests the return link, and notes the receiver's problems.
@@ -16,6 +17,8 @@ choice! {
         3 => Join(Box<Join>),
         /// Starts a comparison of every covered bucket.
         4 => Compare,
+        /// Returns a [`TermResponse`](super::terms::TermResponse). 0.7.0 refuses it.
+        5 => Term(TermReport),
     }
 }
 

@@ -6,6 +6,7 @@ pub mod completeness;
 pub mod control;
 pub mod peer;
 pub mod removals;
+pub mod terms;
 
 use bytes::Bytes;
 

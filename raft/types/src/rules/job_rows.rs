@@ -45,6 +45,8 @@ pub enum JobRow<'a> {
     RemovalOrder(BucketId),
     /// At a standby site, how far a bucket is complete.
     Completeness(BucketId),
+    /// At a standby site, the primary's latest leader, and whether a second primary has reported.
+    PrimaryTerm,
     /// The requests to check a directory for lost replicas, and the progress of the check.
     Recheck(BackendId),
     /// The finished replicas without a row that sweeps have kept on a backend.
@@ -99,6 +101,7 @@ impl<'a> JobRow<'a> {
             Self::Comparisons(bucket) => format!("replication-wake/{bucket}"),
             Self::RemovalOrder(bucket) => format!("removal-order/{bucket}"),
             Self::Completeness(bucket) => format!("completeness/{bucket}"),
+            Self::PrimaryTerm => "primary-term".to_owned(),
             Self::Recheck(backend) => format!("recheck/{backend}"),
             Self::KeptReplicas(backend) => format!("kept-replicas/{backend}"),
             Self::Spending(work, backend) => format!("{work}-spending/{backend}"),
@@ -128,6 +131,7 @@ impl<'a> JobRow<'a> {
             Self::Comparisons(bucket),
             Self::RemovalOrder(bucket),
             Self::Completeness(bucket),
+            Self::PrimaryTerm,
             Self::Recheck(backend),
             Self::KeptReplicas(backend),
             Self::Spending(work, backend),
@@ -153,7 +157,7 @@ impl<'a> JobRow<'a> {
             // A recovery takes the backends from any other instance of the cluster.
             Self::DeletionWait => OnRecovery::Cleared,
             // These name the positions or the incarnation that they apply to.
-            Self::RemovalOrder(_) | Self::Completeness(_) => OnRecovery::Kept,
+            Self::RemovalOrder(_) | Self::Completeness(_) | Self::PrimaryTerm => OnRecovery::Kept,
             // The times of the recovered rows are relative to these. An old expiry clock only ends data later.
             Self::ExpiryClock | Self::LatestRewind | Self::MergedRewind => OnRecovery::Kept,
             // These name the incarnation, goal, lock or settings that they apply to, and their readers compare that.
@@ -192,6 +196,8 @@ impl<'a> JobRow<'a> {
             Self::RemovalOrder(_) | Self::Completeness(_) => OnDamage::Absent,
             // The replicas then stay without being counted.
             Self::KeptReplicas(_) => OnDamage::Absent,
+            // The next report writes it again, and two running primaries renew their conflict.
+            Self::PrimaryTerm => OnDamage::Absent,
             // Copies then get the bucket's default retention.
             Self::CopiedLock(_) => OnDamage::Absent,
             // A later recovery then keeps only the access that both states give.
@@ -256,6 +262,7 @@ mod tests {
             (JobRow::Comparisons(bucket), "replication-wake/5000000000"),
             (JobRow::RemovalOrder(bucket), "removal-order/5000000000"),
             (JobRow::Completeness(bucket), "completeness/5000000000"),
+            (JobRow::PrimaryTerm, "primary-term"),
             (JobRow::Recheck(backend), "recheck/12"),
             (JobRow::KeptReplicas(backend), "kept-replicas/12"),
             (JobRow::Spending("scrub", backend), "scrub-spending/12"),

@@ -1,5 +1,6 @@
 //! The order of removals, and what a standby claims, while uploads are behind. The tests act as the sender.
 
+use node_storage::replication::wake_count;
 use raft_machine::job_rows;
 use raft_types::replication::{Compared, Kind, Mark, Marks, Progress, ReplicationChange, Revisions};
 use raft_types::rules::JobRow;
@@ -57,6 +58,11 @@ impl Lagging {
         // The encoding of a last comparison with this goal, that count and a start index of two bytes.
         let mut row = vec![10_u8, 43, 10, 32];
         row.extend(queries::revision_of(goal.encode()).0);
+        let request = wake_count(&self.view(), self.bucket).unwrap();
+        if request > 0 {
+            row[1] += 2;
+            row.extend([16, request as u8]);
+        }
         row.extend([58, 4, 8, Kind::OnlyThere.number(), 16, extras]);
         let index = self.view().applied_index();
         row.extend([64, (index as u8) | 0x80, (index >> 7) as u8]);
@@ -111,9 +117,30 @@ impl Lagging {
 
     fn claim(&self) -> Option<MillisUtc> {
         let view = self.b.world.metadata.local();
-        completeness::read(&view, &self.b.pair(), self.b.data_bucket().unwrap())
-            .unwrap()?
-            .until()
+        completeness::claim(&view, &self.b.pair(), self.b.data_bucket().unwrap()).unwrap()
+    }
+
+    /// Returns whether the standby has a conflict.
+    async fn report(&self, reporter: &mut terms::TermReporter) -> bool {
+        let channel = self.a.channel().await;
+        let problem = Box::pin(reporter.report(&self.a.service, &self.a.pair(), &channel)).await;
+        problem.unwrap().is_some()
+    }
+
+    /// Reports as a copy of the primary that has started later.
+    async fn report_as_copy(&self) {
+        let leader = Some(raft_types::pair::terms::LeaderTerm {
+            incarnation: queries::identity(&self.view()).unwrap().unwrap().incarnation,
+            term: self.a.service.metadata.leadership().term + 1,
+            started: MillisUtc(1),
+        });
+        let report = TermReport {
+            leader,
+            compared: None,
+        };
+        Box::pin(terms::serve(&self.b.service, &self.b.pair(), report))
+            .await
+            .unwrap();
     }
 
     /// Once removals have overtaken `dump-3`, the standby claims nothing until it has arrived.
@@ -250,4 +277,60 @@ async fn a_purge_withholds_the_claim_until_the_next_comparison() {
     both.a.write_object("later").await;
     both.finish_comparison(0).await;
     Box::pin(both.catch_up()).await;
+}
+
+#[tokio::test]
+async fn a_second_primary_withholds_the_claim_until_a_comparison() {
+    let both = Box::pin(Lagging::new()).await;
+    // Only the data bucket gets comparisons here.
+    both.a
+        .done(Command::DeleteBucket(DeleteBucket {
+            bucket: both.a.photos(),
+        }))
+        .await;
+    assert!(both.a.sync().await.is_empty());
+    both.mark_head(Progress::Sent("null".to_owned())).await;
+    let mut original = terms::TermReporter::default();
+    assert!(!both.report(&mut original).await);
+    both.report_as_copy().await;
+    assert!(both.claim().is_some(), "a higher term alone is an election");
+
+    // While the copy reports, no comparison ends the conflict.
+    for _ in 0..2 {
+        assert!(both.report(&mut original).await);
+        both.finish_comparison(0).await;
+        both.refresh().await;
+        assert_eq!(both.claim(), None);
+        both.report_as_copy().await;
+    }
+    for _ in 0..3 {
+        assert!(both.report(&mut original).await);
+    }
+    assert_eq!(wake_count(&both.view(), both.bucket).unwrap(), 2);
+    let status = crate::sites::status::describe(&both.b.service, &both.b.pair()).unwrap();
+    assert!(status.problems.concat().contains("two primaries"), "{status:?}");
+    let admin = Admin::Local { user: None };
+    let step = Box::pin(switching::demote(
+        &both.a.service,
+        &admin,
+        &SiteOptions::default(),
+    ))
+    .await;
+    assert!(step.unwrap().waiting_for.unwrap().contains("two primaries"));
+
+    both.finish_comparison(0).await;
+    assert!(!both.report(&mut original).await);
+    assert!(both.claim().is_some());
+    shut_down([both.a, both.b]).await;
+}
+
+#[tokio::test]
+async fn a_standby_that_refuses_term_reports_is_no_problem() {
+    let both = Box::pin(Lagging::new()).await;
+    both.b.is_earlier_release.store(true, Ordering::Relaxed);
+    assert!(!both.report(&mut terms::TermReporter::default()).await);
+    let channel = both.a.channel().await;
+    assert_eq!(Box::pin(terms::switch_delay(&channel)).await.unwrap(), None);
+    drop(channel);
+    shut_down([both.a, both.b]).await;
 }

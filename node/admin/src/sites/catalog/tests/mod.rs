@@ -34,9 +34,10 @@ use raft_types::commands::{
 use raft_types::current::{Command, DocumentKind, Mirror, Outcome, Rejection, Table};
 use raft_types::named_key::{Grantee, KeyName, NamedKeyChange};
 use raft_types::pair::catalog::UserEntry;
-use raft_types::pair::control::Greeting;
+use raft_types::pair::control::{ControlRequest, Greeting};
 use raft_types::pair::peer::{SITE_BUCKET, SiteRequest, SiteResponse};
 use raft_types::pair::removals::{QueueEdit, QueueEdits, Removal, Removals};
+use raft_types::pair::terms::TermReport;
 use raft_types::pair::{PairChange, PairState, SITE_USER, SetPair, SiteAddress};
 use raft_types::records::{AdminRole, BucketDocument, FormerNameRecord, NameKind, UserRecord};
 use raft_types::replication::{PeerRequest, PeerResponse};
@@ -46,7 +47,7 @@ use raft_types::website::AssignHost;
 use raft_types::{BackendName, BucketId, ClusterId, MillisUtc, PrincipalName, VersionId};
 
 use super::super::channel::{open_request, seal_response};
-use super::super::{control, local_settings, removals, switching};
+use super::super::{control, local_settings, removals, switching, terms};
 use super::*;
 use crate::tests::admin_service;
 
@@ -323,6 +324,14 @@ impl SiteHandler for Node {
                     }
                 }
                 Ok(SiteRequest::LocalSettings) => Ok(local_settings::read(&self.service).unwrap().encode()),
+                Ok(SiteRequest::Control(request)) if term_report(&request).is_some() => {
+                    if self.is_earlier_release.load(Ordering::Relaxed) {
+                        Err(invalid("unknown request"))
+                    } else {
+                        let report = term_report(&request).unwrap();
+                        Box::pin(terms::serve(&self.service, &self.pair(), report)).await
+                    }
+                }
                 Ok(SiteRequest::Control(_)) => {
                     let greeting = Greeting {
                         state: self.pair().state,
@@ -420,6 +429,13 @@ fn settings_of(yaml: &str) -> Box<ClusterSettings> {
             .config
             .cluster,
     )
+}
+
+fn term_report(request: &Bytes) -> Option<TermReport> {
+    match ControlRequest::decode(request.clone()) {
+        Ok(ControlRequest::Term(report)) => Some(report),
+        _ => None,
+    }
 }
 
 fn has_secret(message: &[u8]) -> bool {
