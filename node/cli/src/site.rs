@@ -55,6 +55,9 @@ pub(crate) enum SiteCommand {
         /// Become a standby at once, without a handover.
         #[arg(long)]
         force: bool,
+        /// Hand over although SSE-C objects stay at this site. The other site serves their earlier versions, or none.
+        #[arg(long, conflicts_with = "force")]
+        leave_sse_c: bool,
         /// How long to wait for the comparison, while clients write.
         #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
         wait: Duration,
@@ -156,7 +159,12 @@ impl SiteCommand {
                 let healthy = status.problems.is_empty().then_some(());
                 return healthy.ok_or_else(|| AdminError::other("the site pair has problems"));
             }
-            Self::Demote { force, wait } => {
+            Self::Demote {
+                force,
+                leave_sse_c,
+                wait,
+            } => {
+                options.leave_sse_c = leave_sse_c;
                 options.force = force;
                 repeat(options, wait, async |step| client.demote_site(step).await).await?
             }

@@ -13774,6 +13774,9 @@ pub struct SiteOptions {
     /// For ResolveSite, likewise: lists the buckets from which "discard" would take versions.
     #[prost(bool, tag = "7")]
     pub preview_discard: bool,
+    /// For DemoteSite: hand over although SSE-C versions stay at this site. Every other check still applies.
+    #[prost(bool, tag = "8")]
+    pub leave_sse_c: bool,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

@@ -490,7 +490,7 @@ async fn slow_a_forced_demotion_and_a_standbys_block_are_listed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_sse_c_objects_only_warn_in_a_switch() {
+async fn slow_sse_c_objects_stop_a_switch_until_accepted() {
     let (mut a, b, key) = paired().await;
     // SSE-C needs HTTPS, or a trusted proxy that reports it.
     a.process = None;
@@ -517,7 +517,14 @@ async fn slow_sse_c_objects_only_warn_in_a_switch() {
         .await
         .expect(200);
     until_sent(&a).await;
-    for command in ["site status", "site demote --wait 2m"] {
+    let refusal = a.admin("site demote --wait 2m").expect(1).words;
+    assert!(
+        refusal.contains("sealed") && refusal.contains("--leave-sse-c"),
+        "{refusal}"
+    );
+    s3.put("/bucket/plain", "x").await.expect(200);
+    until_sent(&a).await;
+    for command in ["site status", "site demote --wait 2m --leave-sse-c"] {
         let said = a.admin(command).expect(0);
         assert!(said.out.contains("warning: bucket bucket: 1 SSE-C"), "{said:?}");
     }

@@ -6,9 +6,9 @@ use futures_util::FutureExt;
 use node_common::human::counted;
 use node_storage::jobs::JobId;
 use node_storage::replicas::markers::{Conflict, MarkerError};
-use node_storage::replication::{self as sender, last_comparison};
+use node_storage::replication::{self as sender, SseCVersions, last_comparison};
 use raft::View;
-use raft_machine::{Fault, pair, queries, replication};
+use raft_machine::{Fault, pair, queries};
 use raft_types::pair::control::{ControlRequest, Greeting};
 use raft_types::pair::{PairRecord, PairState};
 use raft_types::replication::Kind;
@@ -32,9 +32,25 @@ pub(super) struct Bucket {
     pub(super) failure: Option<String>,
     /// Whether only the standby had some versions. That blocks only a switch.
     pub(super) has_extras: bool,
-    sse_c_versions: u64,
+    sse_c: SseCVersions,
     /// Its owner, if the other site does not get that user.
     local_owner: Option<PrincipalName>,
+}
+
+impl Bucket {
+    /// Names the SSE-C versions, if it has any.
+    pub(super) fn describe_sse_c(&self) -> Option<String> {
+        let SseCVersions { count, keys } = &self.sse_c;
+        let names = Vec::from_iter(keys.iter().map(|key| format!("{:?}", key.as_str())));
+        (*count > 0).then(|| {
+            format!(
+                "bucket {}: {} will stay only at this site, starting with {}",
+                self.shown.bucket,
+                counted(*count, "SSE-C version"),
+                names.join(", ")
+            )
+        })
+    }
 }
 
 pub(super) fn buckets(service: &AdminService, pair: &PairRecord) -> Result<Vec<Bucket>, Error> {
@@ -59,15 +75,14 @@ fn read_bucket(view: &View, id: BucketId, now: MillisUtc) -> Result<Bucket, Faul
         is_compared: false,
         failure: None,
         has_extras: false,
-        sse_c_versions: 0,
+        sse_c: SseCVersions::default(),
         local_owner: None,
     };
     let Some((pair, queue)) = pair::covering(view, id)?.zip(sender::status(view, id, now)?) else {
         return Ok(bucket);
     };
     bucket.shown.pending = queue.site.pending;
-    let stored = replication::site(view, id)?.unwrap_or_default();
-    bucket.sse_c_versions = stored.failed - queue.site.failed;
+    bucket.sse_c = queue.sse_c;
     bucket.lag_ms = queue.lag.as_millis() as u64;
     if !pair.state.sends() {
         bucket.shown.complete_until_ms = completeness::claim(view, &pair, id)?.map(|time| time.0);
@@ -160,12 +175,9 @@ pub(super) fn describe(service: &AdminService, pair: &PairRecord) -> Result<Site
         status.warnings.extend(local_settings::missing_targets(service)?);
     }
     for bucket in buckets(service, pair)? {
+        status.warnings.extend(bucket.describe_sse_c());
         let shown = bucket.shown;
         let named = |what: &str| format!("bucket {}: {what}", shown.bucket);
-        if bucket.sse_c_versions > 0 {
-            let kept = counted(bucket.sse_c_versions, "SSE-C version") + " will stay only at this site";
-            status.warnings.push(named(&kept));
-        }
         if let Some(owner) = bucket.local_owner.filter(|_| shown.uncovered.is_none()) {
             status.warnings.push(named(&format!(
                 "its owner {owner} is this site's own user, whose keys do not follow to the other site; give it to a \

@@ -23,6 +23,8 @@ use crate::{LONGEST_WAIT, LOOK_EVERY};
 
 /// A longer queue would prolong the drain, and the comparison could take its versions for the standby's own.
 const MAX_UNSENT_REMOVALS: usize = 10_000;
+/// Keeps the refusal for SSE-C versions within the 8 KiB that clients accept for an error.
+const MAX_NAMED_BYTES: usize = 2000;
 
 pub(super) async fn demote(
     service: &AdminService,
@@ -71,6 +73,7 @@ async fn switch(
         return Err(refused(why));
     }
     check_standby(service, &pair, channel).await.map_err(refused)?;
+    check_sse_c(&covered(service, &pair).await?, options)?;
     if let Some(why) = catalog_delay(service, &pair, channel).await {
         return waiting(service, why, options.is_comparing).await;
     }
@@ -97,7 +100,7 @@ async fn switch(
     let end = *pair.drain_until.get_or_insert(end);
     enter(service, admin, &mut pair, PairState::Draining).await?;
     let mut delay = "the last checks have not finished".to_owned();
-    let drained = timeout(limit, drain(service, &pair, channel, &mut delay).boxed()).await;
+    let drained = timeout(limit, drain(service, &pair, channel, options, &mut delay).boxed()).await;
     let result = match drained {
         Ok(Ok(())) => enter(service, admin, &mut pair, PairState::HandedOver).await,
         Ok(Err(error)) => Err(error),
@@ -118,6 +121,7 @@ async fn drain(
     service: &AdminService,
     pair: &PairRecord,
     channel: &Channel,
+    options: &SiteOptions,
     delay: &mut String,
 ) -> Result<(), Error> {
     loop {
@@ -126,6 +130,8 @@ async fn drain(
         // Read first, because a removal can request a comparison before it leaves the queue.
         let removal = status::unsent_removals(service, 0)?;
         let buckets = covered(service, pair).await?;
+        // Clients may have written more of them until the drain began.
+        check_sse_c(&buckets, options)?;
         let queue = queue_delay(&buckets, |bucket| bucket.shown.pending > 0)?;
         match queue.or(removal).or(catalog) {
             Some(why) => *delay = why,
@@ -133,6 +139,23 @@ async fn drain(
         }
         sleep(LOOK_EVERY).await;
     }
+}
+
+/// Refuses to leave SSE-C versions behind, unless the admin has accepted that.
+fn check_sse_c(buckets: &[Bucket], options: &SiteOptions) -> Result<(), Error> {
+    let found = Vec::from_iter(buckets.iter().filter_map(Bucket::describe_sse_c));
+    if found.is_empty() || options.leave_sse_c {
+        return Ok(());
+    }
+    let mut named = found.join("; ");
+    if named.len() > MAX_NAMED_BYTES {
+        named.truncate(named.floor_char_boundary(MAX_NAMED_BYTES));
+        named.push_str("... (`site status` lists every bucket)");
+    }
+    Err(refused(format!(
+        "{named}. Only their clients have the keys, so the other site would serve an earlier version or none. Upload \
+         these objects again without SSE-C and delete their SSE-C versions, or pass --leave-sse-c to switch without them"
+    )))
 }
 
 /// Fails if the standby refuses one, because the drain would then last until its timeout.

@@ -30,7 +30,7 @@ pub use failure::is_retried;
 pub use hold::BucketHold;
 pub use link::Link;
 pub(crate) use send::UploadSlots;
-pub use status::{Status, status};
+pub use status::{SseCVersions, Status, status};
 pub use unqueue::unqueue_commands;
 pub use verify::{Difference, Verification};
 

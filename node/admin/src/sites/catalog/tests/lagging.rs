@@ -334,3 +334,24 @@ async fn a_standby_that_refuses_term_reports_is_no_problem() {
     drop(channel);
     shut_down([both.a, both.b]).await;
 }
+
+#[tokio::test]
+async fn leaving_sse_c_versions_needs_consent_and_skips_no_other_check() {
+    let both = Box::pin(Lagging::new()).await;
+    let failure = "it is encrypted with a key that only its client has (SSE-C)";
+    both.mark_head(Progress::Failed(failure.to_owned())).await;
+    let admin = Admin::Local { user: None };
+    let mut options = SiteOptions::default();
+    let refusal = Box::pin(switching::demote(&both.a.service, &admin, &options)).await;
+    let refusal = refusal.unwrap_err().to_string();
+    assert!(
+        refusal.contains("1 SSE-C version") && refusal.contains("dump-3"),
+        "{refusal}"
+    );
+
+    options.leave_sse_c = true;
+    let step = Box::pin(switching::demote(&both.a.service, &admin, &options)).await;
+    assert!(step.unwrap().waiting_for.unwrap().contains("being compared"));
+    assert_eq!(both.a.pair().state, PairState::Primary);
+    shut_down([both.a, both.b]).await;
+}
