@@ -7,7 +7,7 @@ use api_admin::proto::classes_client::ClassesClient;
 use api_admin::proto::safety_client::SafetyClient;
 use api_admin::proto::{
     BackendPreview, ClassChange, ClassList, ListClassesRequest, MovePreview, PreviewTransitionsRequest,
-    RedundancyChange,
+    RedundancyChange, RedundancyEffect,
 };
 use api_s3::documents::{DAY_MILLIS, Lifecycle, LifecycleFields, RuleEdit};
 use clap::{Args, Subcommand};
@@ -21,12 +21,20 @@ use crate::table::{bytes, csv, table, text};
 use crate::{AdminError, OutputFormat, consent};
 
 const MAX_RULES_BYTES: u64 = 2 << 20;
+/// The keys of a class, spelled like flags.
+const KEYS: [&str; 5] = [
+    "backends",
+    "replication-factor",
+    "erasure",
+    "erasure-min-size",
+    "provider-class",
+];
 
 #[derive(Subcommand)]
 pub(crate) enum ClassCommand {
     /// List the storage classes with their logical and stored bytes.
     List,
-    /// Define a class or replace its whole definition. Shows what repair would move, and asks for confirmation.
+    /// Define a class, or change the given keys and keep the others. Shows what repair would move, and asks for confirmation.
     Set(SetArgs),
     /// Remove the definition of a class. Only STANDARD can be removed while objects use it.
     Remove {
@@ -43,18 +51,21 @@ pub(crate) enum ClassCommand {
 pub(crate) struct SetArgs {
     /// An S3 storage class, such as STANDARD or GLACIER_IR.
     name: String,
-    /// Its backends, separated by commas. Defaults to all.
+    /// Its backends, separated by commas. A new class gets all, or those of STANDARD if these are only providers.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     backends: Vec<String>,
-    /// Replicas of each blob.
+    /// Replicas of each blob, instead of erasure coding.
     #[arg(long, value_name = "N", conflicts_with = "erasure")]
     replication_factor: Option<u32>,
-    /// Store K data and M parity shards, such as 3+2.
+    /// Store K data and M parity shards, such as 3+2, instead of replicas.
     #[arg(long, value_name = "K+M")]
     erasure: Option<String>,
     /// Smaller blobs stay replicated. Defaults to 4MiB.
-    #[arg(long, value_name = "SIZE", value_parser = parse_size, requires = "erasure")]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size, conflicts_with = "replication_factor")]
     erasure_min_size: Option<u64>,
+    /// Return these keys to their defaults, separated by commas. Without backends, a class uses all, including the disks.
+    #[arg(long, value_name = "KEYS", value_delimiter = ',', value_parser = KEYS)]
+    unset: Vec<String>,
     #[command(flatten)]
     mode: ChangeMode,
 }
@@ -106,6 +117,7 @@ impl ClassCommand {
                 change.replication_factor = arguments.replication_factor;
                 change.erasure = arguments.erasure;
                 change.erasure_min_size = arguments.erasure_min_size;
+                change.unset = arguments.unset.iter().map(|key| key.replace('-', "_")).collect();
                 arguments.mode
             }
             Self::Remove { name, mode } => {
@@ -175,14 +187,14 @@ pub(crate) async fn totals(node: &AdminClient) -> Result<String, AdminError> {
     }
 }
 
-/// Prints the effect of a change on redundancy and space. Returns whether it lowers redundancy.
+/// Prints the effect of a change on redundancy and space. Returns it.
 pub(crate) async fn print_effect(
     node: &AdminClient,
     change: RedundancyChange,
     printed: &mut Vec<String>,
-) -> Result<bool, AdminError> {
+) -> Result<RedundancyEffect, AdminError> {
     let effect = match SafetyClient::new(node.channel()).preview_redundancy(change).await {
-        Err(status) if is_unknown_call(&status) => return Ok(false),
+        Err(status) if is_unknown_call(&status) => return Ok(RedundancyEffect::default()),
         response => response?.into_inner(),
     };
 
@@ -190,7 +202,7 @@ pub(crate) async fn print_effect(
         eprintln!("{}", printable(&show_preview(moves)));
         printed.extend_from_slice(&moves.warnings);
     }
-    Ok(effect.lowers)
+    Ok(effect)
 }
 
 /// A node checks the role first, and requires `admin` for a call that it does not know.

@@ -45,7 +45,8 @@ pub(crate) struct ApplyArgs {
     /// Show the changes without applying them.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before weakening protection. Without a terminal, or with --json, the command only warns.
+    /// Do not ask before weakening protection. Without a terminal, or with --json, the command only warns, but
+    /// refuses to move objects from providers onto the disks.
     #[arg(long)]
     yes: bool,
 }
@@ -118,12 +119,18 @@ impl Apply {
         let mode = request.mode;
         let mut change = RedundancyChange::default();
         change.yaml = Some(request.yaml.clone());
-        let lowers = crate::classes::print_effect(node, change, &mut warnings).await?;
+        let effect = crate::classes::print_effect(node, change, &mut warnings).await?;
         // Scripts have used this command without a confirmation.
         let is_interactive = std::io::stdin().is_terminal()
             && std::io::stderr().is_terminal()
             && !matches!(form, OutputFormat::Json);
-        if lowers && mode == ApplyMode::Replace && is_interactive && !yes {
+        if effect.moves_to_disks && mode == ApplyMode::Replace && !is_interactive && !yes {
+            return Err(AdminError::other(
+                "nothing was changed, because these settings would move objects from providers onto the nodes' disks; \
+                 keep the `backends` of `storage_classes` from `holdfast admin cluster settings show`, or pass --yes",
+            ));
+        }
+        if effect.lowers && mode == ApplyMode::Replace && is_interactive && !yes {
             crate::consent::obtain("apply these settings").await?;
         }
         let (applied, metadata) = node.apply_settings_verbosely(request).await?;

@@ -651,7 +651,7 @@ pub struct ClassUsage {
     #[prost(uint64, tag = "4")]
     pub stored_bytes: u64,
 }
-/// An entry of `storage_classes`. Unset fields take their defaults.
+/// A change of an entry of `storage_classes`. The class keeps the keys that are not given.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -673,6 +673,9 @@ pub struct ClassChange {
     pub erasure: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(uint64, optional, tag = "6")]
     pub erasure_min_size: ::core::option::Option<u64>,
+    /// The keys to return to their defaults, by their names in `storage_classes`.
+    #[prost(string, repeated, tag = "7")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -11188,6 +11191,9 @@ pub struct RedundancyEffect {
     /// Unset if the change does not concern placement.
     #[prost(message, optional, tag = "2")]
     pub moves: ::core::option::Option<MovePreview>,
+    /// Whether a class that is limited to providers would get all backends, and so move onto the nodes' disks.
+    #[prost(bool, tag = "3")]
+    pub moves_to_disks: bool,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

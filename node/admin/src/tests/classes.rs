@@ -228,6 +228,7 @@ async fn weaker_definition_gets_a_warning() {
     assert_eq!(stronger.unwrap().into_inner().warnings, [pending]);
     let mut change = ClassChange::default();
     change.name = "GLACIER".to_owned();
+    change.unset = vec!["erasure".to_owned()];
     let weaker = admin.preview_class(request(change)).await.unwrap();
     assert!(weaker.get_ref().warnings[0].contains("from 1 to 0"));
     world.finish().await;

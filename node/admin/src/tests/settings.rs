@@ -174,6 +174,20 @@ async fn plaintext_and_orphaned_buckets_need_consent() {
 }
 
 #[tokio::test]
+async fn settings_that_drop_the_choice_of_providers_need_consent() {
+    let world = World::new().await;
+    let backends = format!("backends: [{USED}, {{name: east, path: /mnt/east, shared: true}}]\n");
+    let old = format!("{backends}storage_classes: [{{name: STANDARD, backends: [east]}}]");
+    let old = ClusterSettings::read(&old).unwrap();
+    let new = ClusterSettings::read(&backends).unwrap();
+    let service = admin_service(&world);
+    let effect = service.redundancy_effect(&old, &new, None).await.unwrap();
+    assert!(effect.lowers && effect.moves_to_disks);
+    let effect = service.redundancy_effect(&new, &old, None).await.unwrap();
+    assert!(!effect.moves_to_disks);
+}
+
+#[tokio::test]
 async fn a_new_backend_of_another_cluster_is_refused() {
     let world = World::new().await;
     let service = admin_service(&world);

@@ -12,6 +12,7 @@ mod inherited_keys;
 pub mod logins;
 pub mod managed;
 mod moved_disks;
+pub mod provider_only;
 pub mod redundancy;
 pub mod role_stamps;
 pub mod standalone;

@@ -48,6 +48,12 @@ pub fn lost_protection(
                 .to_owned(),
         );
     }
+    for class in super::provider_only::opened_to_disks(old, new) {
+        warnings.push(format!(
+            "class {class} is no longer limited to providers, so its objects can move onto the nodes' disks and be \
+             lost with those machines; list its `backends` to prevent that"
+        ));
+    }
     let mut removed: BTreeSet<_> = old.users.iter().map(|user| user.name.as_str()).collect();
     for user in &new.users {
         removed.remove(user.name.as_str());
