@@ -106,7 +106,9 @@ impl Ownership {
         )
     }
 
-    pub(crate) fn document(self) -> String {
+    /// Its XML document.
+    #[must_use]
+    pub fn document(self) -> String {
         xml::write(
             "OwnershipControls",
             &Controls {

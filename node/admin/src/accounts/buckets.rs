@@ -29,6 +29,8 @@ struct Target {
     lock: Option<BucketLock>,
     has_copied_lock: bool,
     documents: BucketDocuments,
+    /// Whether the cluster's settings block public access.
+    is_cluster_blocked: bool,
 }
 
 /// The settings to write.
@@ -84,7 +86,7 @@ impl AdminService {
                     names::check_copied_bucket(tables, &agreement.secret, &settings, &name)
                         .map_err(name_refused)?;
                 }
-                target.documents.block.block_public_policy |= settings.blocks_public_access;
+                target.is_cluster_blocked = settings.blocks_public_access;
                 Ok((target, settings.encryption.mode, tables.clone()))
             })
         };
@@ -201,6 +203,7 @@ impl Target {
                 lock: None,
                 has_copied_lock: false,
                 documents: BucketDocuments::default(),
+                is_cluster_blocked: false,
             });
         };
         let counters = queries::bucket_counters(tables, id).map_err(fault)?;
@@ -233,6 +236,7 @@ impl Target {
             has_copied_lock: copied_lock::is_current(tables, id).map_err(fault)?,
             documents: BucketDocuments::parse(name.as_str(), stored)
                 .map_err(|error| Error::Internal(error.message))?,
+            is_cluster_blocked: false,
         })
     }
 }
@@ -265,10 +269,21 @@ impl Plan {
         let is_copied = plan.lock.is_some() || target.has_copied_lock;
         plan.report.locks = locks_of_copies(target.lock.or(source.lock), is_copied).unwrap_or_default();
         plan.list_surplus(&target.documents, &source.documents);
+        // The source's own block did not remove its policy, so the copy of that block does not refuse the policy either.
+        let block = target.documents.text(DocumentKind::PublicAccessBlock);
+        let has_copied_block = source
+            .documents
+            .iter()
+            .any(|(_, document)| block == Some(document.text.as_str()));
+        let refuses_public =
+            target.is_cluster_blocked || (target.documents.block.block_public_policy && !has_copied_block);
         for (name, document) in source.documents {
             if document.kind == DocumentKind::Policy {
-                let added = plan.add_policy(&document.text, &target.documents, request, review);
+                let added =
+                    plan.add_policy(&document.text, &target.documents, refuses_public, request, review);
                 plan.record(name, added);
+            } else if is_blocked_already(&request.bucket, &target.documents, &document) {
+                plan.record(name, Ok(()));
             } else if plan
                 .unless_set(name, target.documents.text(document.kind), document.text.as_str())
                 .is_some()
@@ -313,6 +328,7 @@ impl Plan {
         &mut self,
         text: &str,
         old: &BucketDocuments,
+        refuses_public: bool,
         request: &CopyBucketRequest,
         review: &PolicyReview,
     ) -> Result<(), String> {
@@ -325,7 +341,7 @@ impl Plan {
         if !policy.own().is_empty() {
             return Err(DIFFERS.to_owned());
         }
-        if source.admits_anonymous() && old.block.block_public_policy {
+        if source.admits_anonymous() && refuses_public {
             return Err("it admits anonymous clients, and public access is blocked here".to_owned());
         }
         policy.add_own(&source);
@@ -345,4 +361,11 @@ impl Plan {
             Err(why) => self.report.left_out.push(format!("{name}: {why}")),
         }
     }
+}
+
+/// Whether `document` is a public access block, and the bucket's own blocks at least as much.
+fn is_blocked_already(bucket: &str, here: &BucketDocuments, document: &BucketDocument) -> bool {
+    document.kind == DocumentKind::PublicAccessBlock
+        && BucketDocuments::parse(bucket, vec![document.clone()])
+            .is_ok_and(|source| here.block.includes(source.block))
 }

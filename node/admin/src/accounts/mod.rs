@@ -4,6 +4,7 @@ pub(crate) mod bucket_policy;
 mod buckets;
 mod iam;
 pub(crate) mod named_policies;
+mod restrictions;
 pub(crate) mod rights;
 pub(crate) mod source;
 

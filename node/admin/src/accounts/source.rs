@@ -1,12 +1,12 @@
 //! Reads the buckets of a remote and their configuration.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api_admin::port::Error;
 use api_admin::proto::ListRemoteBucketsRequest;
-use api_s3::documents::{BucketDocuments, Lifecycle, parse_lock, tags_document};
+use api_s3::documents::{BucketDocuments, Lifecycle, PublicAccessBlock, parse_lock, tags_document};
 use node_backend::plain::{BucketDocument as Document, PlainStore};
-use node_cluster::warnings;
 use node_server::lifecycle::chain;
 use node_storage::objects::{Stores, retried};
 use raft_types::records::{BucketDocument, BucketLock, DocumentKind, StorageClass, Versioning};
@@ -55,10 +55,27 @@ impl SourceBucket {
             Document::Cors => self.add_stored(name, DocumentKind::Cors, text)?,
             Document::Tagging => self.add_stored(name, DocumentKind::Tagging, text)?,
             Document::Policy => self.add_stored(name, DocumentKind::Policy, text)?,
+            Document::PublicAccessBlock => self.add_stored(name, DocumentKind::PublicAccessBlock, text)?,
+            Document::OwnershipControls => self.add_stored(name, DocumentKind::Ownership, text)?,
+            Document::Website if text.contains("<IndexDocument>") || text.contains("<RedirectAll") => {
+                return Err("it is not copied; put the website configuration again".to_owned());
+            }
+            // MinIO always responds with an example in a comment.
+            Document::Logging
+                if text.contains("<TargetBucket>") && !text.contains("<!--<LoggingEnabled>") =>
+            {
+                return Err("it is not copied; set up this cluster's access log instead".to_owned());
+            }
+            Document::Acl if has_foreign_grants(text) => {
+                return Err("its grants are not copied; give that access with a bucket policy".to_owned());
+            }
             Document::Encryption => {
                 self.is_encrypted = text.contains("<SSEAlgorithm>");
                 if text.contains("<SSEAlgorithm>aws:kms") {
-                    self.warn(document, "it has a default KMS key");
+                    return Err(
+                        "its default KMS key is not copied; create a named key, then put the rule again"
+                            .to_owned(),
+                    );
                 }
             }
             Document::Replication if text.contains("<Rule>") => {
@@ -76,15 +93,6 @@ impl SourceBucket {
             _ => {}
         }
         Ok(())
-    }
-
-    /// Reports a setting that is never copied. Every new bucket at AWS has some, so they fail no migration.
-    fn warn(&self, document: Document, why: &str) {
-        let setting = document.sub_resource();
-        warnings::add([format!(
-            "{}: {setting} is not copied ({why}); set it up here if you need it",
-            self.name
-        )]);
     }
 
     fn add_versioning(&mut self, text: &str) {
@@ -127,9 +135,15 @@ impl SourceBucket {
         };
         let parsed =
             BucketDocuments::parse(&self.name, vec![document.clone()]).map_err(|error| error.message)?;
-        if kind == DocumentKind::Tagging {
-            // Sorts the tags, so that a repeated run finds the same text.
-            document.text = tags_document(&parsed.tags);
+        // Stores the canonical text, so that a repeated run finds the same one.
+        match (kind, parsed.ownership) {
+            (DocumentKind::Tagging, _) => document.text = tags_document(&parsed.tags),
+            (DocumentKind::PublicAccessBlock, _) if parsed.block == PublicAccessBlock::default() => {
+                return Ok(());
+            }
+            (DocumentKind::PublicAccessBlock, _) => document.text = parsed.block.document(),
+            (_, Some(ownership)) => document.text = ownership.document(),
+            _ => {}
         }
         if !text.is_empty() {
             self.documents.push((name, document));
@@ -171,6 +185,9 @@ pub(super) async fn read(
     for document in [
         Document::Versioning,
         Document::ObjectLock,
+        // These are stored before the policy, which they may restrict.
+        Document::PublicAccessBlock,
+        Document::OwnershipControls,
         Document::Lifecycle,
         Document::Cors,
         Document::Tagging,
@@ -178,6 +195,9 @@ pub(super) async fn read(
         Document::Encryption,
         Document::Replication,
         Document::Notification,
+        Document::Website,
+        Document::Logging,
+        Document::Acl,
     ] {
         let added = match retried(|| store.document(document)).await {
             Ok(None) => Ok(()),
@@ -194,35 +214,16 @@ pub(super) async fn read(
         }
         source.left_out.push(why);
     }
-    for document in [
-        Document::Website,
-        Document::PublicAccessBlock,
-        Document::OwnershipControls,
-        Document::Logging,
-        Document::Acl,
-    ] {
-        let body = retried(|| store.document(document)).await;
-        match body.map(Option::unwrap_or_default) {
-            Ok(bytes) if is_in_use(document, &String::from_utf8_lossy(&bytes)) => {
-                source.warn(document, "the source uses it");
-            }
-            Ok(_) => {}
-            Err(error) => source.warn(document, &format!("cannot read it: {}", chain(&error))),
-        }
-    }
     Ok(source)
 }
 
-fn is_in_use(document: Document, text: &str) -> bool {
-    match document {
-        Document::Website => text.contains("<IndexDocument>") || text.contains("<RedirectAll"),
-        Document::PublicAccessBlock => text.contains(">true<"),
-        Document::OwnershipControls => text.contains("BucketOwnerEnforced"),
-        // MinIO always responds with an example in a comment.
-        Document::Logging => text.contains("<TargetBucket>") && !text.contains("<!--<LoggingEnabled>"),
-        Document::Acl => text.matches("<Grant>").count() > 1 || text.contains("<URI>"),
-        _ => false,
-    }
+/// Whether an ACL grants access to anyone but the bucket's owner.
+fn has_foreign_grants(acl: &str) -> bool {
+    let ids = acl
+        .split("<ID>")
+        .skip(1)
+        .filter_map(|rest| rest.split('<').next());
+    BTreeSet::from_iter(ids).len() > 1 || acl.contains("<URI>") || acl.contains("<EmailAddress>")
 }
 
 async fn open(stores: &dyn Stores, remote: &str) -> Result<Arc<dyn PlainStore>, Error> {
@@ -244,21 +245,19 @@ fn no_buckets(remote: &str) -> Error {
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn default_key_is_only_a_warning() {
+    #[test]
+    fn default_key_is_left_out() {
         let mut source = SourceBucket::new("photos");
-        let text = "<SSEAlgorithm>aws:kms</SSEAlgorithm>";
-        let (added, warned) = warnings::collect(async { source.add(Document::Encryption, text) }).await;
-        added.unwrap();
-        assert!(warned[0].starts_with("photos: encryption is not copied"));
+        let refusal = source.add(Document::Encryption, "<SSEAlgorithm>aws:kms</SSEAlgorithm>");
+        assert!(refusal.unwrap_err().contains("KMS key"));
+        assert!(source.is_encrypted);
     }
 
     #[test]
-    fn defaults_are_not_reported() {
+    fn only_settings_in_use_are_left_out() {
         for (document, used, unused) in [
             (Document::Website, "<IndexDocument>", ""),
-            (Document::PublicAccessBlock, "<A>true</A>", "<A>false</A>"),
-            (Document::Acl, "<Grant><Grant>", "<Grant>"),
+            (Document::Acl, "<ID>a</ID><ID>b</ID>", "<ID>a</ID><ID>a</ID>"),
             (Document::Acl, "<Grant><URI>", ""),
             (Document::Logging, "<TargetBucket>", "<BucketLoggingStatus/>"),
             (
@@ -267,8 +266,9 @@ mod tests {
                 "<!--<LoggingEnabled><TargetBucket>",
             ),
         ] {
-            assert!(is_in_use(document, used), "{used}");
-            assert!(!is_in_use(document, unused), "{unused}");
+            let mut source = SourceBucket::new("photos");
+            assert!(source.add(document, used).is_err(), "{used}");
+            assert_eq!(source.add(document, unused), Ok(()), "{unused}");
         }
     }
 

@@ -2,8 +2,10 @@
 
 use api_admin::port::Error;
 use api_admin::proto::{CopiedBucket, CopyBucketRequest, ImportUserRequest, ImportedKey, ImportedUser};
-use api_s3::documents::BucketDocuments;
-use node_backend::plain::BucketDocument as Document;
+use api_s3::documents::{BucketDocuments, Ownership, PublicAccessBlock};
+use bytes::Bytes;
+use node_backend::plain::{BucketDocument as Document, Head, ListQuery, Page, PlainStore};
+use node_backend::{ByteRange, ReadBody, Reply};
 use node_storage::objects::{Access, ReadGranted};
 use node_storage::testing::{Options, World};
 use raft_machine::queries;
@@ -236,4 +238,87 @@ async fn documents_that_the_source_removed_are_listed() {
         .filter_map(|why| why.split(':').next())
         .collect();
     assert_eq!(names, ["policy", "lifecycle"]);
+}
+
+/// A source that blocks all public access, and has disabled ACLs.
+#[derive(Debug)]
+struct RestrictedSource;
+
+impl RestrictedSource {
+    fn text(document: Document) -> Option<String> {
+        match document {
+            Document::PublicAccessBlock => Some(PublicAccessBlock::ALL.document()),
+            Document::OwnershipControls => Some(Ownership::BucketOwnerEnforced.document()),
+            _ => None,
+        }
+    }
+}
+
+impl PlainStore for RestrictedSource {
+    fn list<'a>(&'a self, _: &'a ListQuery) -> Reply<'a, Page> {
+        unreachable!()
+    }
+
+    fn head<'a>(&'a self, _: &'a str) -> Reply<'a, Head> {
+        unreachable!()
+    }
+
+    fn get<'a>(&'a self, _: &'a str, _: &'a str, _: ByteRange) -> Reply<'a, ReadBody> {
+        unreachable!()
+    }
+
+    fn put<'a>(&'a self, _: &'a str, _: &'a Head, _: ReadBody) -> Reply<'a, ()> {
+        unreachable!()
+    }
+
+    fn delete<'a>(&'a self, _: &'a str, _: &'a str) -> Reply<'a, ()> {
+        unreachable!()
+    }
+
+    fn document(&self, document: Document) -> Reply<'_, Option<Bytes>> {
+        Box::pin(async move { Ok(Self::text(document).map(Bytes::from)) })
+    }
+}
+
+#[tokio::test]
+async fn public_access_block_and_ownership_are_copied() {
+    let node = Fixture::new().await;
+    let mut request = CopyBucketRequest::default();
+    request.bucket = "photos".to_owned();
+    // The second run copies the policy after a confirmation, although the first has copied the block.
+    for allow_public in [false, true] {
+        let mut source = SourceBucket::new("photos");
+        for document in [Document::PublicAccessBlock, Document::OwnershipControls] {
+            source
+                .add(document, &RestrictedSource::text(document).unwrap())
+                .unwrap();
+        }
+        source.add(Document::Policy, DOCUMENTS[4].1).unwrap();
+        request.allow_public = allow_public;
+        let report = Box::pin(node.service.copy_bucket(&request, source))
+            .await
+            .unwrap();
+        assert_eq!(report.left_out.is_empty(), allow_public, "{report:?}");
+        let (_, documents) = node.bucket().await.unwrap();
+        assert_eq!(documents.block, PublicAccessBlock::ALL);
+        assert!(!documents.uses_acls());
+    }
+}
+
+#[tokio::test]
+async fn a_single_bucket_gets_the_restrictions_unless_it_is_in_use() {
+    for is_public in [false, true] {
+        let node = Fixture::new().await;
+        node.copy(|request| request.allow_public = is_public)
+            .await
+            .unwrap();
+        let name = BucketName::new("photos").unwrap();
+        let found = queries::bucket_by_name(node.world.view().await.tables(), &name);
+        let (id, _) = found.unwrap().unwrap();
+        let result = Box::pin(node.service.copy_restrictions(&RestrictedSource, id, "photos")).await;
+        assert_eq!(result.is_err(), is_public, "{result:?}");
+        let (_, documents) = node.bucket().await.unwrap();
+        assert_eq!(documents.block == PublicAccessBlock::ALL, !is_public);
+        assert_eq!(documents.uses_acls(), is_public);
+    }
 }

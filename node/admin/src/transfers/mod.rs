@@ -19,6 +19,7 @@ use api_admin::proto::{
 };
 pub(crate) use describe::problem;
 use describe::{describe, status};
+use node_backend::meter::housekeeping;
 use node_backend::plain::PlainStore;
 use node_common::audit;
 use node_server::lifecycle::chain;
@@ -142,9 +143,15 @@ impl AdminService {
         options: TransferOptions,
     ) -> Result<TransferStatus, Error> {
         let plan = self.plan_transfer(request.clone(), options).await?;
-        let warnings = plan.try_store(self).await?;
+        let mut warnings = plan.try_store(self).await?;
+        let is_new = plan.key.transfer.0 > plan.bucket.transfers;
+        if is_new && request.kind == "migrate" {
+            let store = self.transfer_store(&plan.spec).await?;
+            let copied = self.copy_restrictions(&*store, plan.key.bucket, &request.bucket);
+            warnings.extend(housekeeping(Box::pin(copied)).await?);
+        }
         // Two new transfers that start at once must not share a number.
-        let revision = (plan.key.transfer.0 > plan.bucket.transfers).then_some(0);
+        let revision = is_new.then_some(0);
         let mut started = self
             .change_transfer(plan.key, revision, TransferChange::Start(plan.spec))
             .await?;
