@@ -1,25 +1,34 @@
 //! The `Inventory` service of `api/proto/secrets.proto`.
 
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 
 use api_admin::port::Error;
 use api_admin::proto::inventory_server::Inventory;
 use api_admin::proto::{ListSecretsRequest, MasterKey, RevokedAdmin, SecretEntry, SecretList};
+use node_cluster::warnings;
 use node_common::audit;
-use node_common::human::{counted, moment};
+use node_common::human::{counted, list_or, moment};
 use node_config::ClusterConfig;
 use node_config::tls::expiry::end_of_file;
 use node_server::lifecycle::chain;
-use node_server::peers::AdminName;
+use node_server::peers::{AdminName, Identity};
 use node_storage::keys::KeyInventory;
 use raft_machine::{named_keys, secrets};
 use raft_types::current::{Feature, Outcome};
 use raft_types::named_key::NamedKeyState;
 use raft_types::secrets::{ChangeSecrets, Credential, Revoke};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use tonic::{Request, Response, Status};
 
 use crate::administrator::Administrator;
 use crate::service::{AdminService, fault, no_outcome, require};
+
+/// The certificates beside the CA that a revocation reads, and the bytes of each.
+const MAX_CERTIFICATES: usize = 1000;
+const MAX_CERTIFICATE_BYTES: u64 = 16 << 10;
 
 #[tonic::async_trait]
 impl Inventory for Administrator {
@@ -44,6 +53,19 @@ impl Inventory for Administrator {
             other => return Err(Error::Internal(format!("unexpected outcome {other:?}")).into()),
         }
         audit!(WARN, "admin.certificate.revoke", %admin, holder = %name, "admin revoked an admin name");
+        // Certificates are issued offline, so an unknown name may be right, and is revoked all the same.
+        let cluster = service.config.lock().node.cluster.clone();
+        let folder = cluster.and_then(|cluster| cluster.tls.ca_file.parent().map(Path::to_owned));
+        let known = raft_time::spawn_blocking(move || folder.as_deref().map(admin_names)).await;
+        let known = known.ok().flatten().unwrap_or_default();
+        if !known.contains(name.as_str()) {
+            warnings::add([format!(
+                "this node has no certificate named {}, so check the spelling: a certificate with another name still \
+                 works. The admin certificates beside its CA: {}",
+                name.as_str(),
+                list_or(&Vec::from_iter(known), "none")
+            )]);
+        }
         Ok(Response::new(request.into_inner()))
     }
 }
@@ -151,6 +173,21 @@ fn master(key: &MasterKey, retained_since: Option<u64>) -> SecretEntry {
     let is_missing = key.bucket_keys > 0 && key.held_by.is_empty();
     entry.problem = is_missing.then(|| format!("no node reports holding it; configure the key {}", key.id));
     entry
+}
+
+/// The names of the admin certificates in a folder, where `pki issue` puts them by default. Blocks on the disk.
+fn admin_names(folder: &Path) -> BTreeSet<String> {
+    let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let paths = files
+        .map(|file| file.path())
+        .filter(|path| path.extension().is_some_and(|suffix| suffix == "crt"));
+    let name_in = |path: std::path::PathBuf| {
+        let pem = node_config::read_text(&path, MAX_CERTIFICATE_BYTES).ok()?;
+        let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
+        let name = Identity::of_admin(Some(std::slice::from_ref(&certificate))).ok()?;
+        Some(name.as_str().to_owned())
+    };
+    paths.take(MAX_CERTIFICATES).filter_map(name_in).collect()
 }
 
 /// Blocks on the disk.

@@ -45,7 +45,10 @@ pub(crate) async fn revoke(
     let mut request = RevokedAdmin::default();
     request.name = name;
     let revoked = InventoryClient::new(node.channel()).revoke_admin(request).await?;
-    form.write(revoked.get_ref(), |revoked| format!("revoked {}", revoked.name))?;
+    let revoked = node_cluster::warnings::print(revoked);
+    form.write(&revoked, |revoked| {
+        format!("certificates named {} are now refused", revoked.name)
+    })?;
     eprintln!(
         "holdfast: if its holder had a recovery kit, an invitation or the CA key, also run `holdfast admin keys shut-out`"
     );

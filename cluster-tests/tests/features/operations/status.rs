@@ -203,6 +203,15 @@ async fn a_refused_rotation_names_the_damaged_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn revoking_an_unknown_name_lists_the_known_ones() {
+    let ([machine], _) = grown().await;
+    let misspelt = machine.admin("cluster revoke-certificate amdin --yes").expect(0);
+    assert!(misspelt.words.contains("beside its CA: admin"), "{misspelt:?}");
+    let right = machine.admin("cluster revoke-certificate admin --yes").expect(0);
+    assert!(!right.words.contains("spelling"), "{right:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_unwritable_key_file_is_reported_until_it_is_saved() {
     let ([machine], _) = grown().await;
     let file = machine.path("etc/keys/held/revoked");
