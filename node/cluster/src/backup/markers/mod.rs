@@ -5,6 +5,7 @@
 mod cold_start;
 mod divergence;
 mod foreign_files;
+mod foreign_keyrings;
 mod startup;
 
 use std::collections::BTreeMap;
@@ -65,7 +66,7 @@ struct Situation {
 #[derive(Debug, Default)]
 struct Progress {
     situation: Situation,
-    /// Whether the marker and the backup files were found to be this history's.
+    /// Whether the marker, the keyring and the backup files were found to be this history's.
     is_taken_over: bool,
     /// The marker is later than every change up to this log index. `None` while a marker is due.
     covered: Option<u64>,
@@ -295,11 +296,15 @@ impl MarkerKeeper {
             return Ok(());
         }
         let mut checked = marker.check().await?;
-        if self.has_backups && !progress.is_taken_over {
-            if let Some(indexes) = marker.discarded_backups(&metadata.local())? {
-                self.delete_discarded_files(indexes, attached).await?;
+        if !progress.is_taken_over {
+            let mut evidence = self.find_foreign_keyring(attached).await?;
+            if self.has_backups {
+                if let Some(indexes) = marker.discarded_backups(&metadata.local())? {
+                    self.delete_discarded_files(indexes, attached).await?;
+                }
+                evidence = self.find_foreign_file(attached).await?.or(evidence);
             }
-            if let Some(evidence) = self.find_foreign_file(attached).await? {
+            if let Some(evidence) = evidence {
                 Conflict::record(metadata, &evidence, None).await?;
                 return Err(MarkerError::Conflict.into());
             }

@@ -92,6 +92,7 @@ impl MarkerKeeper {
 
         let marker = marker_of(&backend)?;
         found.extend(marker.inspect().await?);
+        found.extend(self.find_foreign_keyring(&backend).await?);
         if self.has_backups {
             let discarded = marker.discarded_history(&metadata.local())?;
             let is_new =
