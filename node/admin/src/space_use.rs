@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use node_common::human::bytes;
 use node_storage::node_report::DiskSpace;
-use node_storage::replicas::SpaceSplit;
+use node_storage::replicas::{KeptReplicas, SpaceSplit};
 use node_storage::rows;
 use raft::View;
 use raft_machine::{Fault, history, queries};
@@ -15,6 +15,9 @@ pub(crate) const FREE_UPLOADS: &str =
     "abort abandoned ones with an S3 client, or set cleanup_queue.multipart_stale_timeout";
 pub(crate) const FREE_GARBAGE: &str =
     "see `holdfast admin backends garbage`, and start a pass with `holdfast admin jobs run collect`";
+/// After a later backup, a rebuild that starts from it takes these replicas for failed writes.
+pub(crate) const FREE_KEPT_REPLICAS: &str = "if the cluster was rolled back, recover its later writes with `holdfast \
+    rebuild --no-backup`, and otherwise delete them with `holdfast admin jobs run sweep`";
 
 /// The logical bytes of all buckets. A backend's counters do not tell these kinds apart.
 #[derive(Default)]
@@ -22,6 +25,8 @@ pub(crate) struct SpaceUse {
     objects: u64,
     history: u64,
     pub(crate) uploads: u64,
+    /// The stored bytes of the replicas without a row that sweeps have kept.
+    kept: u64,
 }
 
 impl SpaceUse {
@@ -37,6 +42,7 @@ impl SpaceUse {
             let retained = history::retained_bytes(view, bucket, &record)?;
             sum.history = sum.history.saturating_add(retained);
         }
+        sum.kept = KeptReplicas::in_cluster(view)?.bytes;
         Ok(sum)
     }
 
@@ -59,6 +65,11 @@ impl SpaceUse {
                 FREE_UPLOADS,
             ),
             (garbage, "Garbage holds", FREE_GARBAGE),
+            (
+                self.kept,
+                "Replicas that no metadata refers to hold",
+                FREE_KEPT_REPLICAS,
+            ),
         ];
         kinds.sort_by_key(|(size, ..)| Reverse(*size));
         let present = kinds.into_iter().filter(|(size, ..)| *size > 0);

@@ -9,8 +9,9 @@ use api_admin::proto::transfers_client::TransfersClient;
 use api_admin::proto::{ListTransfersRequest, RedundancyChange, VersionLock, VersionLocks};
 use api_admin::{AdminClient, CallError};
 use clap::{Args, Subcommand};
-use tonic::{Code, Status};
 
+use crate::classes::is_unknown_call;
+use crate::kept_replicas::{Sweep, announce};
 use crate::show::UNKNOWN;
 use crate::table::{bytes, span, table, text};
 use crate::{AdminError, OutputFormat, consent, follow, placement, probe, show};
@@ -181,6 +182,9 @@ impl Leaving {
     }
 
     async fn begin(&self, node: &mut AdminClient, action: BackendAction) -> Result<(), CallError> {
+        if matches!(action, BackendAction::Remove | BackendAction::DrainAndRemove) {
+            announce(node, Sweep::OfBackend(&self.name)).await;
+        }
         change(node, &self.name, action).await?;
         if self.detach {
             return Ok(());
@@ -260,11 +264,6 @@ async fn point_out_running_imports(node: &AdminClient) -> Result<(), AdminError>
         }
     }
     Ok(())
-}
-
-/// A node of an earlier release also refuses the unknown calls of operators.
-fn is_unknown_call(status: &Status) -> bool {
-    matches!(status.code(), Code::Unimplemented | Code::PermissionDenied)
 }
 
 async fn point_out_locks(node: &AdminClient, losses: &[Loss]) -> Result<(), AdminError> {

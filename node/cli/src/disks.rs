@@ -7,6 +7,7 @@ use api_admin::proto::{AddDiskRequest, RemoveDiskRequest};
 use api_admin::{AdminClient, CallError};
 use clap::Subcommand;
 
+use crate::kept_replicas::{Sweep, announce};
 use crate::{AdminError, OutputFormat, follow};
 
 #[derive(Subcommand)]
@@ -88,6 +89,7 @@ impl DisksCommand {
 }
 
 async fn remove(node: &AdminClient, disk: String, now: bool) -> Result<(), AdminError> {
+    announce(node, Sweep::OfBackend(&disk)).await;
     let mut client = DisksClient::new(node.channel());
     let mut request = RemoveDiskRequest::default();
     request.backend = disk;

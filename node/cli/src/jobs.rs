@@ -7,6 +7,7 @@ use api_admin::port::{ControlJob, Garbage, Hold, Job, JobAction};
 use clap::{Args, Subcommand};
 use raft::{Clock, SystemClock};
 
+use crate::kept_replicas::{Sweep, announce, warn_of_plaintext};
 use crate::show::UNKNOWN;
 use crate::table::{bytes, span, table, text};
 use crate::{AdminError, OutputFormat};
@@ -24,7 +25,8 @@ enum JobsCommand {
     /// Resume a job that is paused, or held after a recovery.
     Resume(Named),
     /// Run a job now instead of waiting for its schedule. Work deferred for safety stays deferred. `run backup` writes a
-    /// snapshot of the automatic backups.
+    /// snapshot of the automatic backups. `run sweep` permanently deletes the replicas that no metadata refers to, and first
+    /// says how much.
     Run(Named),
     /// Show what the jobs that are held after a restore, rebuild or recovery would do, and resume them. The job
     /// `deletions` stands for the wait after a cold start.
@@ -49,6 +51,11 @@ impl JobsArgs {
             // Scripts have used this command without a confirmation.
             if action == JobAction::Run && job == "decrypt-existing" && std::io::stdin().is_terminal() {
                 crate::consent::obtain("store every object unencrypted on the backends").await?;
+            }
+            match (action, job.as_str()) {
+                (JobAction::Run, "sweep") => announce(node, Sweep::Requested).await,
+                (JobAction::Run, "encrypt-existing") => warn_of_plaintext(node).await,
+                _ => {}
             }
             node.control_job(ControlJob { job, action }).await?;
         }

@@ -176,6 +176,9 @@ async fn convert(
             line(end)
         ),
     })?;
+    if !decrypt {
+        crate::kept_replicas::warn_of_plaintext(node).await;
+    }
     let why = match (end.paused, end.failed) {
         (true, _) => format!("the job is paused; `holdfast admin jobs resume {job}` continues it"),
         (false, 1..) => {

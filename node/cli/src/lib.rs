@@ -28,6 +28,7 @@ mod import_users;
 mod incidents;
 mod inventory;
 mod jobs;
+mod kept_replicas;
 mod keys;
 mod left_out;
 mod machines;

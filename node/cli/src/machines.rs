@@ -13,6 +13,7 @@ use node_common::human::span;
 use node_config::parse_duration;
 use node_server::pki::{Existing, write_file};
 
+use crate::kept_replicas::{Sweep, announce};
 use crate::{AdminError, OutputFormat};
 
 #[derive(Args)]
@@ -76,6 +77,7 @@ impl RetireArgs {
                 "holdfast: after the move, this waits until the old copies can be deleted; --now skips that"
             );
         }
+        announce(node, Sweep::OfNode(&request.node)).await;
         crate::follow::retirement(async || {
             client
                 .retire_machine(request.clone())

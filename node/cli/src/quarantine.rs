@@ -5,6 +5,7 @@ use api_admin::port::Quarantine;
 use clap::{Args, Subcommand};
 use raft::{Clock, SystemClock};
 
+use crate::kept_replicas::{Sweep, announce};
 use crate::table::{moment, span, table, text};
 use crate::{AdminError, OutputFormat, consent};
 
@@ -42,6 +43,7 @@ impl QuarantineArgs {
             && quarantine.ended_ms.is_none()
         {
             eprintln!("holdfast: {}", warning(quarantine));
+            announce(node, Sweep::OfIncarnation(incarnation)).await;
             if !yes {
                 consent::obtain("end the quarantine").await?;
             }

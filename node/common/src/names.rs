@@ -818,7 +818,7 @@ pub const CATALOGUE: &[Metric] = &[
     counter(
         "s3o_attempts_left_to_sweep_total",
         &[],
-        "Attempts that could not be queued for deletion; the sweep of their epoch deletes them.",
+        "Attempts that could not be queued for deletion; the sweep of their epoch finds them.",
     ),
     counter(
         "s3o_replicas_suspected_total",

@@ -11224,6 +11224,49 @@ pub struct TimeConfirmation {
     #[prost(uint64, tag = "5")]
     pub lock_rewind_ms: u64,
 }
+/// With no field set, the sweep of `jobs run sweep`.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SweepScope {
+    /// The last sweep of this backend's drain.
+    #[prost(string, optional, tag = "1")]
+    pub backend: ::core::option::Option<::prost::alloc::string::String>,
+    /// The last sweeps of this node's disks.
+    #[prost(string, optional, tag = "2")]
+    pub node: ::core::option::Option<::prost::alloc::string::String>,
+    /// The end of this incarnation's quarantine.
+    #[prost(uint32, optional, tag = "3")]
+    pub incarnation: ::core::option::Option<u32>,
+    /// Return only what earlier sweeps have counted.
+    #[prost(bool, tag = "4")]
+    pub skip_listing: bool,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeptReplicaCounts {
+    #[prost(message, repeated, tag = "1")]
+    pub backends: ::prost::alloc::vec::Vec<KeptReplicaCount>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeptReplicaCount {
+    #[prost(string, tag = "1")]
+    pub backend: ::prost::alloc::string::String,
+    /// Including shards.
+    #[prost(uint64, tag = "2")]
+    pub replicas: u64,
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// Whether the backend was not listed in full, so that there may be more.
+    #[prost(bool, tag = "4")]
+    pub partial: bool,
+}
 /// Generated client implementations.
 pub mod safety_client {
     #![allow(
@@ -11401,6 +11444,31 @@ pub mod safety_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Safety", "ConfirmTime"));
             self.inner.unary(req, path, codec).await
         }
+        /// Counts the finished replicas without metadata that a sweep would delete. Lists the backends for at most 10 s.
+        pub async fn count_kept(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SweepScope>,
+        ) -> std::result::Result<
+            tonic::Response<super::KeptReplicaCounts>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Safety/CountKept",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Safety", "CountKept"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -11447,6 +11515,16 @@ pub mod safety_server {
             request: tonic::Request<super::ConfirmTimeRequest>,
         ) -> std::result::Result<
             tonic::Response<super::TimeConfirmation>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Counts the finished replicas without metadata that a sweep would delete. Lists the backends for at most 10 s.
+        async fn count_kept(
+            &self,
+            request: tonic::Request<super::SweepScope>,
+        ) -> std::result::Result<
+            tonic::Response<super::KeptReplicaCounts>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -11689,6 +11767,49 @@ pub mod safety_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ConfirmTimeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Safety/CountKept" => {
+                    #[allow(non_camel_case_types)]
+                    struct CountKeptSvc<T: Safety>(pub Arc<T>);
+                    impl<T: Safety> tonic::server::UnaryService<super::SweepScope>
+                    for CountKeptSvc<T> {
+                        type Response = super::KeptReplicaCounts;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SweepScope>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Safety>::count_kept(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CountKeptSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

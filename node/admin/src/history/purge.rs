@@ -4,9 +4,10 @@ use api_admin::port::{Admin, Error};
 use api_admin::proto::{PurgeKeyRequest, PurgeReport};
 use bytes::Bytes;
 use node_common::audit;
-use node_common::human::span;
+use node_common::human::{bytes, counted, span};
 use node_storage::metadata::AgreedTime;
 use node_storage::objects::history::KeyVersions;
+use node_storage::replicas::KeptReplicas;
 use raft::View;
 use raft_machine::public_ids;
 use raft_machine::queries::{self, UploadEntry, UploadStart, UploadsQuery};
@@ -123,6 +124,15 @@ fn find(
         report.remains.push(
             "The key has open multipart uploads, whose parts stay. Abort them with an S3 client.".to_owned(),
         );
+    }
+    let kept = KeptReplicas::in_cluster(tables).map_err(fault)?;
+    if kept.replicas > 0 {
+        report.remains.push(format!(
+            "The backends keep {} ({}) that no metadata refers to, which may hold this key's content. `holdfast admin \
+             jobs run sweep` deletes them.",
+            counted(kept.replicas, "replica"),
+            bytes(kept.bytes)
+        ));
     }
     Ok((report, targets))
 }

@@ -192,6 +192,7 @@ calls! {
     ResumeHeldJobs:        Operator, Always,          Served;
     ConfirmTime:           Admin,    Never,           Served;
     PreviewRedundancy:     Operator, Always,          Served;
+    CountKept:             Operator, Always,          Served;
 
     // secrets.proto
     ListSecrets:           Viewer,   Always,          Served;

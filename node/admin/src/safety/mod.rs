@@ -4,12 +4,13 @@ mod confirm_time;
 mod deletion_wait;
 mod held_work;
 mod hold;
+mod kept_replicas;
 mod redundancy;
 
 use api_admin::proto::safety_server::Safety;
 use api_admin::proto::{
-    ConfirmTimeRequest, HeldJobs, JobNames, ListHeldJobsRequest, RedundancyChange, RedundancyEffect,
-    TimeConfirmation,
+    ConfirmTimeRequest, HeldJobs, JobNames, KeptReplicaCounts, ListHeldJobsRequest, RedundancyChange,
+    RedundancyEffect, SweepScope, TimeConfirmation,
 };
 use api_admin::{authenticated_admin, authenticated_caller};
 pub(crate) use hold::check_transfer;
@@ -67,6 +68,12 @@ impl Safety for Administrator {
             None => service.preview_time().await?,
         };
         Ok(Response::new(confirmation))
+    }
+
+    async fn count_kept(&self, request: Request<SweepScope>) -> Result<Response<KeptReplicaCounts>, Status> {
+        Ok(Response::new(
+            self.service()?.count_kept(request.get_ref()).await?,
+        ))
     }
 
     async fn preview_redundancy(

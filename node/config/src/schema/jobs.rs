@@ -38,8 +38,8 @@ section! {
         pub epoch_max_attempts: u64 = key(Form::Count(1, 10_000_000)).default("100000");
         /// Time after which a closing epoch is fenced even if uploads are still running in it.
         pub epoch_close_timeout: Duration = key(POSITIVE_TIME).default("168h");
-        /// Time from the fencing of an epoch to the sweep that deletes its unreferenced data. A backend that is short of
-        /// space is also swept at once.
+        /// Time from the fencing of an epoch to the sweep that deletes its unfinished files and uploads, and counts its
+        /// finished replicas without metadata. A backend that is short of space is also swept at once.
         pub second_sweep_after: Duration = key(POSITIVE_TIME).default("24h");
     }
 

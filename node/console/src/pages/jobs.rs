@@ -42,6 +42,9 @@ fn purpose(job: &str) -> &'static str {
     }
 }
 
+const SWEEP_WARNING: &str = "This permanently deletes the replicas that no metadata refers to. After a rollback, they are \
+    acknowledged writes. The status notes how many are known.";
+
 fn row(context: &ConsoleContext<'_>, job: &Job) -> Markup {
     let may = |action| context.has(Permission::for_job(&job.name, action));
     let link = |action| url(action, &[("name", &job.name)]);
@@ -65,7 +68,9 @@ fn row(context: &ConsoleContext<'_>, job: &Job) -> Markup {
                     @if may(JobAction::Resume) { (action("Resume", &link("resume-job"))) }
                 } @else {
                     @if may(JobAction::Run) {
-                        @if job.name.ends_with("-existing") { (destructive("Run", &link("run-job"), &rewrites)) } @else { (action("Run", &link("run-job"))) }
+                        @if job.name.ends_with("-existing") { (destructive("Run", &link("run-job"), &rewrites)) }
+                        @else if job.name == "sweep" { (destructive("Run", &link("run-job"), SWEEP_WARNING)) }
+                        @else { (action("Run", &link("run-job"))) }
                     }
                     @if may(JobAction::Pause) { (action("Pause", &link("pause-job"))) }
                 }

@@ -29,6 +29,7 @@ pub use encryption::named_keys::KEY_DESTRUCTION;
 pub use garbage::abort_stale_uploads::{UPLOAD_EXPIRY, stale_uploads};
 pub use garbage::backup_hold::{Backups, RestoreFloor};
 pub use garbage::backup_outage::BackupOutage;
+pub use garbage::leftovers::DeletingSweep;
 pub use history::due_history_changes;
 pub use integrity::recheck_requests::{is_rechecking, request_recheck};
 pub use integrity::scrub::scrubs_in_full;
@@ -183,6 +184,9 @@ enum JobError {
     Keys(#[from] KeysError),
     #[error(transparent)]
     NamedKey(#[from] crate::keys::named::NamedKeyError),
+    /// A conflict was not stored.
+    #[error(transparent)]
+    Marker(#[from] crate::replicas::markers::MarkerError),
     /// Usage was not reported.
     #[error(transparent)]
     Usage(#[from] crate::usage::ReportError),
@@ -247,7 +251,7 @@ struct Shared {
     stuck: Arc<Stuck>,
     shortage: Arc<garbage::shortage::Shortage>,
     full_scans: Arc<garbage::backdated::FullScans>,
-    early_sweeps: Arc<garbage::sweep::EarlySweeps>,
+    sweeps: Arc<garbage::sweep::SweepState>,
     backups: Option<Arc<dyn Backups>>,
     imports: Arc<garbage::backup_hold::ImportHistory>,
 }
@@ -278,7 +282,7 @@ impl Shared {
             stuck: Arc::default(),
             shortage: Arc::default(),
             full_scans: Arc::default(),
-            early_sweeps: Arc::default(),
+            sweeps: Arc::default(),
             backups: None,
             imports: Arc::default(),
         };

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use node_crypto::KeyRef;
 use node_crypto::keys::MasterKey;
 use raft::View;
 use raft_machine::named_keys;
@@ -97,6 +98,14 @@ impl KeySet {
     /// See [`KeyTable::knows`].
     pub(crate) fn knows(&self, content: &BlobContent) -> bool {
         self.of(content.bucket).knows(content)
+    }
+
+    /// The table that has this key, for a blob whose bucket is unknown. Looks through all tables.
+    pub(crate) fn holding(&self, key: KeyRef) -> Option<&Arc<KeyTable>> {
+        let tables = self.pages.values().flat_map(|page| page.values());
+        tables
+            .map(|(table, _)| table)
+            .find(|table| table.keyring().state(key).is_some())
     }
 
     /// The number of key versions. The secret of a named key counts once in each table that needs it.

@@ -37,6 +37,8 @@ pub(crate) use placement::classes::spans_domains;
 pub(crate) use placement::demand::{SpaceWaiter, max_headroom};
 pub(crate) use placement::disk_weights;
 pub(crate) use placement::eviction::{EvictionPlanner, EvictionTarget, HistoryCut, HistoryCuts, extend_cut};
+pub(crate) use placement::kept_replicas::EpochCount;
+pub use placement::kept_replicas::{KeptReplicas, ReplicaCount};
 pub use placement::policy::ListedBackend;
 pub use placement::policy::StoragePolicy;
 pub use placement::quotas::Quotas;

@@ -4,6 +4,7 @@ mod capacity;
 mod clocks;
 mod coding;
 mod history;
+mod kept_replicas;
 mod lifecycle;
 mod notes;
 mod overdue;
@@ -125,6 +126,7 @@ impl<'a> Findings<'a> {
         self.check("declared keys", Self::declared_keys);
         self.check("unencrypted objects", Self::unencrypted_objects);
         self.check("quarantines", Self::quarantines);
+        self.check("kept replicas", Self::kept_replicas);
         self.check("clocks", Self::clocks);
         self.check("erasure coding", Self::blocked_coding);
         self.check("policies", Self::policies);

@@ -2,12 +2,13 @@
 
 use node_common::findings::Code;
 use node_common::human::counted;
-use node_storage::replicas::{BackendView, StoragePolicy};
+use node_storage::replicas::{BackendView, KeptReplicas, StoragePolicy};
 use raft_machine::Fault;
 use raft_types::records::StorageClass;
 use raft_types::{BackendName, BucketName};
 
 use super::Findings;
+use super::kept_replicas::explain_kept;
 use super::reservations::explain_stranded;
 use crate::holders::Holders;
 use crate::service::is_recent;
@@ -58,6 +59,8 @@ pub(super) struct WriteTarget {
     is_full: bool,
     /// The quota that stopped nodes have left reserved.
     stranded: u64,
+    /// The bytes of the replicas without a row that sweeps have kept.
+    kept: u64,
 }
 
 /// A write that lacks space has garbage collected first.
@@ -89,6 +92,7 @@ impl Findings<'_> {
                     is_over_budget: backends.is_spent_for_put(backend.id, typical),
                     is_full: is_full(&backend, typical),
                     stranded,
+                    kept: KeptReplicas::read(self.view, backend.id)?.total().bytes,
                     backend,
                 });
             }
@@ -143,7 +147,8 @@ fn verdict(policy: &StoragePolicy, scope: &WriteScope, targets: &[WriteTarget]) 
     if usable.len() < needed && !scope.backends.is_empty() {
         let why = if spent.is_empty() {
             let stranded = explain_stranded(full.iter().map(|target| target.stranded).sum());
-            format!("too few backends are reachable, open and have free capacity{stranded}")
+            let kept = explain_kept(full.iter().map(|target| target.kept).sum());
+            format!("too few backends are reachable, open and have free capacity{stranded}{kept}")
         } else {
             format!("a monthly budget is spent at {names}")
         };

@@ -2,7 +2,7 @@
 //! using the backend; the leader then runs a final sweep and removes it.
 
 use node_backend::identity::Verdict;
-use node_planner::{SealedEpochs, SweepReach, SweepTask, obstacles};
+use node_planner::{SealedEpochs, SweepTask, obstacles};
 use raft_machine::queries;
 use raft_types::BackendId;
 use raft_types::commands::{DrainBackend, SetBackendState};
@@ -10,6 +10,7 @@ use raft_types::current::Command;
 use raft_types::records::{BackendRecord, BackendState, DrainGoal, SweepPass};
 use tokio::sync::watch;
 
+use crate::jobs::garbage::leftovers::DeletingSweep;
 use crate::jobs::garbage::sweep::Swept;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Shared};
@@ -175,27 +176,14 @@ impl Shared {
         attached: &AttachedBackend,
         stopped: &watch::Receiver<bool>,
     ) -> Result<bool, JobError> {
-        let incarnation = self.incarnation.counter;
-        let present = SweepTask::ended_epochs(incarnation);
-        let mut sweeps = vec![present];
-        // None of them is in quarantine: that is an obstacle.
-        let incarnations = queries::incarnations(&self.metadata.local())?;
-        sweeps.extend(
-            incarnations
-                .first()
-                .filter(|(first, _)| *first < incarnation)
-                .map(|(first, _)| SweepTask {
-                    incarnation: *first,
-                    reach: SweepReach::Lives { until: incarnation },
-                    ..present
-                }),
-        );
-        for task in &sweeps {
-            match self.sweep(attached, task, stopped).await? {
-                Swept::Clean => {}
-                Swept::Wholly | Swept::Stopped => return Ok(false),
-                Swept::Partly(error) => return Err(error.into()),
-            }
+        // No earlier incarnation is in quarantine: that is an obstacle.
+        match self
+            .delete_unreferenced(attached, DeletingSweep::Drain, stopped)
+            .await?
+        {
+            Swept::Clean => {}
+            Swept::Wholly | Swept::Stopped => return Ok(false),
+            Swept::Partly(error) => return Err(error.into()),
         }
         // A disk that is not mounted lists nothing, too.
         attached.confirm_identity().await?;

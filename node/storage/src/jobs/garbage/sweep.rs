@@ -1,28 +1,34 @@
-//! Sweeps fenced epochs: lists their prefix and deletes unreferenced objects.
+//! Sweeps fenced epochs: lists their prefix, deletes unfinished files and uploads, and counts the finished replicas that
+//! no row refers to.
 //!
-//! An epoch's first pass only starts the wait for the second. After a rollback that no marker shows, the unreferenced
-//! objects are acknowledged writes, and the wait gives an operator time to recover them.
+//! Such a replica may be an acknowledged write: a rollback past one PUT leaves the same as a crash just before its commit.
+//! That holds in a cleanly ended epoch too, because the lost history has used the same epoch numbers, and for a blob that
+//! has a row, because that history may have moved its only replica. So only a [`DeletingSweep`] deletes them.
+//!
+//! An epoch's first pass deletes nothing, and starts the wait for the second, which finds late writes. If the epoch was
+//! interrupted, the first pass lists it, so that status shows a rollback soon after the start.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use node_backend::{Entry, EntryKind, KeyPrefix, ListRequest, Listing, Target};
+use node_backend::{KeyPrefix, Listing};
 use node_planner::{SealedEpochs, SecondSweeps, SweepReach, SweepTask};
 use parking_lot::Mutex;
-use raft_machine::queries::{self, AttemptState, EpochState};
-use raft_machine::{Fault, ReadTables};
+use raft::View;
+use raft_machine::Fault;
 use raft_types::commands::{RecordSweep, SweepMark};
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::SweepPass;
-use raft_types::{AttemptAddress, BackendId, EpochId, Incarnation, PhysicalKey};
-use tokio::sync::watch;
+use raft_types::{BackendId, EpochId};
+use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, watch};
 
-use super::sweep_range::SweepRange;
+use super::leftovers::{DeletingSweep, LeftoverPages, Leftovers};
+use super::rollback_proof::{LatestReplicas, interruption};
 use crate::jobs::scheduling::per_backend::PerBackend;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, JobId, Shared, millis};
-use crate::replicas::AttachedBackend;
 use crate::replicas::markers::HELD_AFTER_START;
+use crate::replicas::{AttachedBackend, EpochCount, KeptReplicas, ReplicaCount};
 
 /// Sweeps that are carried out on one view.
 const SWEEPS_PER_LOOK: usize = 16;
@@ -30,19 +36,49 @@ const SWEEPS_PER_LOOK: usize = 16;
 /// What a sweep came to.
 #[derive(Debug)]
 pub(crate) enum Swept {
-    /// Nothing without a row was there.
+    /// There was nothing to delete.
     Clean,
-    /// Nothing without a row is left.
+    /// Nothing is left to delete.
     Wholly,
     /// Something could not be deleted, for the last of these reasons. It is tried again.
     Partly(node_backend::Error),
-    /// The node stops.
+    /// The node stops, or the sweep has found a conflict.
     Stopped,
 }
 
-/// The epochs that this node has swept before their time, with the backend.
+/// The entries without a row that a sweep deletes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Deletes {
+    Nothing,
+    /// Unfinished files and uploads, and a provider's delete markers.
+    Debris,
+    /// Finished replicas too.
+    Everything,
+}
+
+/// The result of listing the range of a sweep.
+struct SweepReport {
+    swept: Swept,
+    /// The finished replicas without a row that are still there.
+    left: ReplicaCount,
+    latest: LatestReplicas,
+}
+
+/// What the sweeps of one node share.
 #[derive(Debug, Default)]
-pub(crate) struct EarlySweeps(Mutex<BTreeSet<(BackendId, EpochId)>>);
+pub(crate) struct SweepState {
+    /// The epochs that this node has swept before their time, with the backend.
+    early: Mutex<BTreeSet<(BackendId, EpochId)>>,
+    locks: Mutex<BTreeMap<BackendId, Arc<AsyncMutex<()>>>>,
+}
+
+impl SweepState {
+    /// Keeps a scheduled sweep from counting the replicas that a requested one is deleting.
+    async fn lock(&self, backend: BackendId) -> OwnedMutexGuard<()> {
+        let lock = Arc::clone(self.locks.lock().entry(backend).or_default());
+        lock.lock_owned().await
+    }
+}
 
 pub(crate) struct Sweep {
     /// Sweeps of whole backends, which an operator requests. They have tasks of their own because they can take hours.
@@ -105,6 +141,13 @@ impl Job for Sweep {
         Ok(())
     }
 
+    fn successor(&mut self) -> Option<Self> {
+        Some(Self {
+            thorough: PerBackend::default(),
+            requests: self.requests,
+        })
+    }
+
     async fn finish(self) {
         self.thorough.finish().await;
     }
@@ -119,6 +162,7 @@ impl Shared {
         sealed: &SealedEpochs,
         stopped: &watch::Receiver<bool>,
     ) {
+        let _only_one = self.sweeps.lock(attached.id).await;
         let pass = self.begin_pass(JobId::Sweep, Some(attached.id));
         let due = self.plan_sweeps(attached.id, sealed);
         let outstanding = sealed.outstanding(attached.id).count();
@@ -144,12 +188,12 @@ impl Shared {
                 Err(fault) => return pass.fail(&fault.into()),
             }
             let swept = if task.pass == SweepPass::First && task.reach == SweepReach::Epoch {
-                Ok(Swept::Clean)
+                self.inspect_if_interrupted(attached, task, stopped).await
             } else if self.delays_deletions(attached) {
                 pass.hold(HELD_AFTER_START, 1);
                 continue;
             } else {
-                self.sweep(attached, task, stopped).await
+                self.sweep_due(attached, task, true, stopped).await
             };
             let swept = match swept {
                 Ok(Swept::Clean | Swept::Wholly) => self.record(attached, task).await,
@@ -193,7 +237,7 @@ impl Shared {
         let mut waiting: Vec<_> = sealed.outstanding(attached.id).collect();
         {
             let outstanding: BTreeSet<_> = waiting.iter().map(|task| task.epoch).collect();
-            let mut swept = self.early_sweeps.0.lock();
+            let mut swept = self.sweeps.early.lock();
             swept.retain(|(backend, epoch)| *backend != attached.id || outstanding.contains(epoch));
             waiting.retain(|task| {
                 task.reach == SweepReach::Epoch && !swept.contains(&(attached.id, task.epoch))
@@ -205,24 +249,27 @@ impl Shared {
             .take(SWEEPS_PER_LOOK)
         {
             if self.may_run(JobId::Sweep) && !self.is_sweep_held(task)? {
-                self.sweep(attached, task, stopped).await?;
-                self.early_sweeps.0.lock().insert((attached.id, task.epoch));
+                self.sweep_due(attached, task, false, stopped).await?;
+                self.sweeps.early.lock().insert((attached.id, task.epoch));
             }
         }
         Ok(())
     }
 
-    /// Finds what a backend has kept in epochs that are forgotten. Tried once: each try lists all that lies there.
+    /// The sweep that an operator requests. Tried once, because each try lists the whole backend.
     pub(crate) async fn sweep_ended(&self, attached: &AttachedBackend, stopped: &watch::Receiver<bool>) {
         while self.delays_deletions(attached) && !*stopped.borrow() {
             tokio::time::sleep(self.times.tick).await;
         }
-        let task = SweepTask::ended_epochs(self.incarnation.counter);
+        let _only_one = self.sweeps.lock(attached.id).await;
         let warn = |error: &(dyn std::error::Error + 'static)| {
             tracing::warn!(backend = %attached.backend.name(), error, "failed to sweep ended epochs; request the \
                 sweep again");
         };
-        match self.sweep(attached, &task, stopped).await {
+        match self
+            .delete_unreferenced(attached, DeletingSweep::Requested, stopped)
+            .await
+        {
             Ok(Swept::Clean | Swept::Wholly) => {
                 tracing::info!(backend = %attached.backend.name(), "swept all ended epochs");
             }
@@ -230,6 +277,122 @@ impl Shared {
             Ok(Swept::Partly(error)) => warn(&error),
             Err(error) => warn(&error),
         }
+    }
+
+    /// Deletes everything without a row in the range of `sweep`, unless a footer proves a rollback. Returns after the
+    /// first of its tasks that finds something.
+    pub(crate) async fn delete_unreferenced(
+        &self,
+        attached: &AttachedBackend,
+        sweep: DeletingSweep,
+        stopped: &watch::Receiver<bool>,
+    ) -> Result<Swept, JobError> {
+        // A request soon after the start may have overtaken the first pass.
+        let sealed = SealedEpochs::read(&self.metadata.local())?;
+        let mut uninspected: Vec<_> = sealed.outstanding(attached.id).collect();
+        uninspected.retain(|task| task.pass == SweepPass::First);
+        for task in &uninspected {
+            if let Swept::Stopped = self.inspect_if_interrupted(attached, task, stopped).await? {
+                return Ok(Swept::Stopped);
+            }
+        }
+
+        let tasks = sweep.tasks(&self.metadata.local())?;
+        for task in &tasks {
+            let report = self.sweep(attached, task, Deletes::Everything, stopped).await?;
+            if task.reach == SweepReach::EndedEpochs && !matches!(report.swept, Swept::Stopped) {
+                self.store_count(|view| KeptReplicas::reset(view, attached.id, report.left))
+                    .await?;
+            }
+            if !matches!(report.swept, Swept::Clean) {
+                return Ok(report.swept);
+            }
+        }
+        Ok(Swept::Clean)
+    }
+
+    /// The first pass of an epoch.
+    async fn inspect_if_interrupted(
+        &self,
+        attached: &AttachedBackend,
+        task: &SweepTask,
+        stopped: &watch::Receiver<bool>,
+    ) -> Result<Swept, JobError> {
+        if task.incarnation != self.incarnation.counter
+            || interruption(&self.metadata.local(), task.epoch)?.is_none()
+        {
+            return Ok(Swept::Clean);
+        }
+        let report = self.sweep(attached, task, Deletes::Nothing, stopped).await?;
+        self.account_for_kept(attached, task.epoch, report, false).await
+    }
+
+    /// A sweep that no operator has requested. `is_last` unless the epoch is listed again.
+    async fn sweep_due(
+        &self,
+        attached: &AttachedBackend,
+        task: &SweepTask,
+        is_last: bool,
+        stopped: &watch::Receiver<bool>,
+    ) -> Result<Swept, JobError> {
+        // An earlier incarnation is swept only after an operator has ended its quarantine.
+        if task.incarnation != self.incarnation.counter {
+            let report = self.sweep(attached, task, Deletes::Everything, stopped).await?;
+            return Ok(report.swept);
+        }
+        let report = self.sweep(attached, task, Deletes::Debris, stopped).await?;
+        let is_last = is_last && !matches!(report.swept, Swept::Partly(_));
+        self.account_for_kept(attached, task.epoch, report, is_last).await
+    }
+
+    /// Stores the count of an epoch's kept replicas, and a conflict if they prove one. The count precedes the record of
+    /// the last sweep, so the bytes are never left out of the quota.
+    async fn account_for_kept(
+        &self,
+        attached: &AttachedBackend,
+        epoch: EpochId,
+        report: SweepReport,
+        is_last: bool,
+    ) -> Result<Swept, JobError> {
+        if matches!(report.swept, Swept::Stopped) {
+            return Ok(Swept::Stopped);
+        }
+        let listed = EpochCount {
+            epoch: epoch.0,
+            count: report.left,
+            is_last,
+        };
+        self.store_count(|view| KeptReplicas::record(view, attached.id, listed))
+            .await?;
+        if report.left.replicas == 0 {
+            return Ok(report.swept);
+        }
+        tracing::info!(
+            backend = %attached.backend.name(),
+            %epoch,
+            count = report.left.replicas,
+            bytes = report.left.bytes,
+            "sweep is keeping finished replicas that no row refers to"
+        );
+        if Box::pin(self.report_rollback(attached, epoch, &report.latest)).await? {
+            return Ok(Swept::Stopped);
+        }
+        Ok(report.swept)
+    }
+
+    /// Sends the compare-and-set that `change` returns, until it is applied or no longer needed.
+    async fn store_count(
+        &self,
+        change: impl Fn(&View) -> Result<Option<Command>, Fault>,
+    ) -> Result<(), JobError> {
+        let mut view = self.metadata.local();
+        while let Some(command) = change(&view)? {
+            if self.compare_and_set(command).await? {
+                break;
+            }
+            view = self.metadata.handle().read().await?;
+        }
+        Ok(())
     }
 
     fn is_sweep_held(&self, task: &SweepTask) -> Result<bool, Fault> {
@@ -280,133 +443,84 @@ impl Shared {
         }
     }
 
-    pub(crate) async fn sweep(
+    async fn sweep(
         &self,
         attached: &AttachedBackend,
         task: &SweepTask,
+        deletes: Deletes,
         stopped: &watch::Receiver<bool>,
-    ) -> Result<Swept, JobError> {
-        let incarnation = {
-            let row = queries::incarnation(&self.metadata.local(), task.incarnation)?;
-            let tag = row.ok_or(JobError::UnknownIncarnation(task.incarnation))?.tag;
-            Incarnation {
-                counter: task.incarnation,
-                tag,
-            }
+    ) -> Result<SweepReport, JobError> {
+        let mut report = SweepReport {
+            swept: Swept::Clean,
+            left: ReplicaCount::default(),
+            latest: LatestReplicas::default(),
         };
-        let order = attached.backend.capabilities().order;
-        let mut range = SweepRange::new(self.cluster, incarnation, task, &attached.prefix, order);
-        let mut swept = Swept::Clean;
-        for listing in [Listing::Incomplete, Listing::Versions] {
-            let mut request = ListRequest::first(listing, range.prefix()?);
-            request.after = range.begin();
-            loop {
-                if *stopped.borrow() {
-                    return Ok(Swept::Stopped);
-                }
-                let page = attached.backend.list(&request).await?;
-                let deleted = self.delete_unreferenced(attached, &page.entries, &mut range, task);
-                swept = match (swept, deleted.await?) {
-                    (before, Swept::Clean) | (before @ Swept::Partly(_), Swept::Wholly) => before,
-                    (_, of_page) => of_page,
+        let listings: &[Listing] = match deletes {
+            Deletes::Nothing => &[Listing::Versions],
+            Deletes::Debris | Deletes::Everything => &[Listing::Incomplete, Listing::Versions],
+        };
+        let mut folders = BTreeSet::new();
+        for listing in listings {
+            let mut pages = LeftoverPages::new(&self.metadata, attached, task, *listing)?;
+            while !*stopped.borrow() {
+                let Some(page) = pages.next_page().await? else {
+                    break;
                 };
-                match page.next {
-                    Some(next)
-                        if !page
-                            .entries
-                            .last()
-                            .is_some_and(|last| range.is_past(&last.position())) =>
-                    {
-                        request = request.after(next);
-                    }
-                    _ => break,
-                }
+                self.sweep_page(attached, page, deletes, &mut report).await?;
+            }
+            folders.extend(pages.range.folders());
+        }
+        if *stopped.borrow() {
+            report.swept = Swept::Stopped;
+        } else if deletes != Deletes::Nothing {
+            for folder in folders {
+                attached.backend.tidy(&KeyPrefix::parse(&folder)?).await?;
             }
         }
-        for folder in range.folders() {
-            attached.backend.tidy(&KeyPrefix::parse(&folder)?).await?;
-        }
-        Ok(swept)
+        Ok(report)
     }
 
-    /// Deletes what of a page no row refers to.
-    async fn delete_unreferenced(
+    async fn sweep_page(
         &self,
         attached: &AttachedBackend,
-        entries: &[Entry],
-        range: &mut SweepRange,
-        task: &SweepTask,
-    ) -> Result<Swept, JobError> {
-        // Taken after the listing: a key of a sealed epoch that no row refers to now never will be.
-        let view = self.metadata.local().for_scan();
-        let attempts: Vec<_> = entries
-            .iter()
-            .filter_map(|entry| Some((range.attempt(&entry.key)?, entry.clone())))
-            .collect();
-        if attempts.is_empty() {
-            return Ok(Swept::Clean);
+        page: Leftovers,
+        deletes: Deletes,
+        report: &mut SweepReport,
+    ) -> Result<(), JobError> {
+        // Split the page into what stays and what goes.
+        let finished = page.count();
+        let mut doomed = page.replicas;
+        if deletes != Deletes::Everything {
+            report.left = report.left.plus(finished);
+            report.latest.add(std::mem::take(&mut doomed));
         }
-        let backend = attached.id;
-        let reach = task.reach;
-        let targets =
-            raft_time::spawn_blocking(move || unreferenced(&view, backend, reach, attempts)).await??;
-        if targets.is_empty() {
-            return Ok(Swept::Clean);
+        let mut targets: Vec<_> = doomed.iter().map(|replica| replica.target.clone()).collect();
+        targets.extend(page.debris);
+        if targets.is_empty() || deletes == Deletes::Nothing {
+            return Ok(());
         }
         if let Some(node) = self.metadata.handle().unconfirmed_node() {
             return Err(JobError::Unconfirmed(node));
         }
+
         tracing::info!(
             backend = %attached.backend.name(),
-            epoch = %task.epoch,
             count = targets.len(),
+            finished_replicas = doomed.len(),
+            finished_bytes = doomed.iter().map(|replica| replica.size).sum::<u64>(),
             "sweep is deleting unreferenced objects"
         );
         let results = attached.backend.delete(&targets).await?;
         let deleted = results.iter().filter(|result| result.is_ok()).count();
         metrics::counter!("s3o_swept_total").increment(deleted as u64);
-        Ok(results
-            .into_iter()
-            .filter_map(Result::err)
-            .next_back()
-            .map_or(Swept::Wholly, Swept::Partly))
-    }
-}
-
-/// The listed attempts that may be deleted. Takes one lookup for each.
-fn unreferenced(
-    tables: &impl ReadTables,
-    backend: BackendId,
-    reach: SweepReach,
-    attempts: Vec<(PhysicalKey, Entry)>,
-) -> Result<Vec<Target>, JobError> {
-    let mut targets = Vec::new();
-    for (physical, entry) in attempts {
-        // An upload may be under way, even in the last sweep of a drain: that may have been cancelled.
-        if reach == SweepReach::EndedEpochs && !has_ended(tables, physical.epoch)? {
-            continue;
+        for (replica, _) in doomed.iter().zip(&results).filter(|(_, result)| result.is_err()) {
+            report.left = report.left.plus(replica.count());
         }
-        let address = AttemptAddress {
-            backend,
-            incarnation: physical.incarnation.counter,
-            epoch: physical.epoch,
-            attempt: physical.attempt,
-        };
-        // What is not finished now never will be, also where a row refers to the key: then it is a second
-        // name of what was stored, or another try of it.
-        let is_unfinished = matches!(entry.kind, EntryKind::Incomplete(_));
-        if is_unfinished || queries::attempt_state(tables, physical.blob, &address)? == AttemptState::Unknown
-        {
-            targets.push(entry.target()?);
+        match results.into_iter().filter_map(Result::err).next_back() {
+            Some(error) => report.swept = Swept::Partly(error),
+            None if matches!(report.swept, Swept::Clean) => report.swept = Swept::Wholly,
+            None => {}
         }
+        Ok(())
     }
-    Ok(targets)
-}
-
-/// Whether an epoch of the present life is sealed or forgotten. One that this node has not heard of yet is neither.
-fn has_ended(tables: &impl ReadTables, epoch: EpochId) -> Result<bool, Fault> {
-    Ok(match queries::epoch(tables, epoch)? {
-        Some(record) => matches!(queries::epoch_state(tables, &record)?, EpochState::Sealed(_)),
-        None => epoch <= queries::counters(tables)?.epoch,
-    })
 }

@@ -22,7 +22,8 @@ pub enum JobId {
     Collect,
     /// Reclaims the rows of unreferenced contents.
     Release,
-    /// Deletes what no row refers to in sealed epochs.
+    /// Deletes unfinished writes in fenced epochs, and counts the finished replicas that no row refers to. A requested
+    /// run deletes those too.
     Sweep,
     /// Makes copies that are missing or suspect.
     Repair,

@@ -9,6 +9,7 @@ pub(super) mod classes;
 pub(super) mod demand;
 pub(crate) mod disk_weights;
 pub(super) mod eviction;
+pub(super) mod kept_replicas;
 mod placing;
 pub(super) mod policy;
 pub(super) mod quotas;

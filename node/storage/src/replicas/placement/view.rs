@@ -8,6 +8,7 @@ use raft_types::BackendId;
 use raft_types::records::{BackendCounters, BackendRecord, BackendState};
 
 use super::backup_sizes::BackupSizes;
+use super::kept_replicas::KeptReplicas;
 use crate::node_report::{About, DiskSpace};
 use crate::replicas::attached::Backends;
 use crate::replicas::health::condition::Condition;
@@ -22,7 +23,7 @@ pub struct BackendView {
     pub row: BackendRecord,
     pub condition: Condition,
     pub counters: BackendCounters,
-    /// Its `quota_bytes`, less the room for metadata backups.
+    /// Its `quota_bytes`, less the room for metadata backups and the replicas that sweeps have kept.
     pub quota: Option<u64>,
     /// The last reported space, less what may have been written since. `None` for a provider.
     pub disk: Option<DiskSpace>,
@@ -215,13 +216,17 @@ impl Backends {
         for (id, row) in rows.iter().filter(|(_, row)| row.state != BackendState::Removed) {
             let counters = queries::backend_counters(tables, *id)?;
             let disk = capacity.space(*id, counters.used());
-            let quota = self.quotas().limit(&row.name);
+            let mut quota = self.quotas().limit(&row.name);
+            if let Some(quota) = &mut quota {
+                let kept = KeptReplicas::charged_bytes(tables, *id)?;
+                *quota = backups.quota_for_replicas(*id, *quota).saturating_sub(kept);
+            }
             views.push(BackendView {
                 id: *id,
                 row: row.clone(),
                 condition: self.condition(*id),
                 counters,
-                quota: quota.map(|quota| backups.quota_for_replicas(*id, quota)),
+                quota,
                 disk,
                 is_under_pressure: capacity.is_under_pressure(*id),
                 location: policy.locate(&row.name),

@@ -1,7 +1,7 @@
 //! Issues attempts under the current epoch, and closes and fences the epochs that have ended.
 //!
 //! An epoch is a key prefix under which one session stores its attempts. Once it is fenced, no command can add a
-//! replica in it, so a sweep can list the prefix and delete every key that no row references, such as those that a
+//! replica in it, so a sweep can list the prefix and find every key that no row references, such as those that a
 //! crash left. A session is one run of a node process. A claim takes its bytes from the epoch's *reservation*, a part of
 //! the backend's quota. A *recall* asks the epoch to return the unclaimed bytes, because another node needs them.
 //!

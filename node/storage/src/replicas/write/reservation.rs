@@ -17,8 +17,8 @@ use raft_types::{BackendId, EpochId};
 use tokio::time::timeout;
 
 use crate::metadata::Metadata;
-use crate::replicas::BackupSizes;
 use crate::replicas::placement::quotas::{Limits, Quotas};
+use crate::replicas::{BackupSizes, KeptReplicas};
 
 /// An epoch reserves as many spare bytes as it has written, and at least this many: about two thousand small
 /// objects.
@@ -200,7 +200,9 @@ impl QuotaReservation {
     }
 
     fn limit(&self, metadata: &Metadata) -> Result<u64, Fault> {
-        Ok(BackupSizes::read(&metadata.local())?.quota_for_replicas(self.backend, self.terms.limit))
+        let view = metadata.local();
+        let quota = BackupSizes::read(&view)?.quota_for_replicas(self.backend, self.terms.limit);
+        Ok(quota.saturating_sub(KeptReplicas::charged_bytes(&view, self.backend)?))
     }
 
     fn room(&self, metadata: &Metadata, claimed: u64) -> Result<Room, Fault> {

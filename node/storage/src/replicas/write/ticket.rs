@@ -122,7 +122,7 @@ impl AttemptTicket {
 }
 
 impl DiscardedAttempt {
-    /// The session that started the attempt. Once that session is fenced, the sweep deletes the attempt.
+    /// The session that started the attempt. Once that session is fenced, the sweep finds the attempt.
     pub(crate) fn session(&self) -> SessionId {
         self.epoch.0.session()
     }

@@ -1,0 +1,45 @@
+//! The finished replicas without a row that sweeps have kept.
+
+use node_common::findings::Code;
+use node_common::human::{bytes, counted};
+use node_storage::replicas::KeptReplicas;
+use raft_machine::Fault;
+
+use super::Findings;
+use crate::space_use::FREE_KEPT_REPLICAS;
+
+impl Findings<'_> {
+    pub(super) fn kept_replicas(&mut self) -> Result<(), Fault> {
+        let facts = self.facts;
+        for (id, row) in facts
+            .backends
+            .iter()
+            .filter(|(_, row)| row.state.takes_replicas())
+        {
+            let kept = KeptReplicas::read(self.view, *id)?.total();
+            if kept.replicas == 0 {
+                continue;
+            }
+            let what = format!(
+                "backend {} keeps {} ({}) that no metadata refers to, from failed writes or from before a rollback; \
+                 {FREE_KEPT_REPLICAS}",
+                row.name,
+                counted(kept.replicas, "replica"),
+                bytes(kept.bytes)
+            );
+            self.add_about(Code::ReplicasKept, row.name.as_str(), what);
+        }
+        Ok(())
+    }
+}
+
+/// A sentence to append to a refusal of writes, on the `charged` bytes of kept replicas. Empty if there are none.
+pub(super) fn explain_kept(charged: u64) -> String {
+    if charged == 0 {
+        return String::new();
+    }
+    format!(
+        ". Replicas that no metadata refers to hold {}: {FREE_KEPT_REPLICAS}",
+        bytes(charged)
+    )
+}

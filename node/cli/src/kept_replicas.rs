@@ -1,0 +1,102 @@
+//! Messages about the finished replicas that no metadata refers to. They go to standard error and ask nothing, so that
+//! scripts keep working.
+
+use api_admin::AdminClient;
+use api_admin::proto::safety_client::SafetyClient;
+use api_admin::proto::{KeptReplicaCount, SweepScope};
+
+use crate::table::{bytes, counted};
+
+/// The sweep that a command is about to start.
+#[derive(Clone, Copy)]
+pub(crate) enum Sweep<'a> {
+    Requested,
+    /// The last one of this backend.
+    OfBackend(&'a str),
+    /// The last ones of this node's disks.
+    OfNode(&'a str),
+    /// The end of this incarnation's quarantine.
+    OfIncarnation(u32),
+}
+
+/// Prints how much the sweep will delete.
+pub(crate) async fn announce(node: &AdminClient, sweep: Sweep<'_>) {
+    let mut scope = SweepScope::default();
+    match sweep {
+        Sweep::Requested => {}
+        Sweep::OfBackend(name) => scope.backend = Some(name.to_owned()),
+        Sweep::OfNode(name) => scope.node = Some(name.to_owned()),
+        Sweep::OfIncarnation(incarnation) => scope.incarnation = Some(incarnation),
+    }
+    for line in count(node, scope).await.iter().filter_map(announcement) {
+        eprintln!("holdfast: {line}");
+    }
+}
+
+/// `encrypt-existing` rewrites only what the metadata refers to.
+pub(crate) async fn warn_of_plaintext(node: &AdminClient) {
+    let mut scope = SweepScope::default();
+    scope.skip_listing = true;
+    for kept in count(node, scope).await.iter().filter(|kept| kept.replicas > 0) {
+        eprintln!(
+            "holdfast: warning: backend {} keeps {} that no metadata refers to. They are not rewritten, and may be \
+             unencrypted; `holdfast admin jobs run sweep` deletes them",
+            kept.backend,
+            amount(kept)
+        );
+    }
+}
+
+/// Empty if the node cannot count, as one of an earlier release cannot. The command then goes on.
+async fn count(node: &AdminClient, scope: SweepScope) -> Vec<KeptReplicaCount> {
+    match SafetyClient::new(node.channel()).count_kept(scope).await {
+        Ok(counts) => counts.into_inner().backends,
+        Err(status) if crate::classes::is_unknown_call(&status) => Vec::new(),
+        Err(status) => {
+            eprintln!(
+                "holdfast: warning: cannot count the replicas that no metadata refers to: {}",
+                status.message()
+            );
+            Vec::new()
+        }
+    }
+}
+
+fn announcement(kept: &KeptReplicaCount) -> Option<String> {
+    let backend = &kept.backend;
+    match (kept.replicas, kept.partial) {
+        (0, false) => None,
+        (0, true) => Some(format!(
+            "the sweep permanently deletes any replicas that no metadata refers to from backend {backend}; none are \
+             known, but it could not be listed in full"
+        )),
+        (_, partial) => Some(format!(
+            "the sweep permanently deletes {}{} that no metadata refers to from backend {backend}",
+            if partial { "at least " } else { "" },
+            amount(kept)
+        )),
+    }
+}
+
+fn amount(kept: &KeptReplicaCount) -> String {
+    format!("{} ({})", counted(kept.replicas, "replica"), bytes(kept.bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_incomplete_count_is_never_shown_as_exact() {
+        let line = |replicas, partial| {
+            let mut kept = KeptReplicaCount::default();
+            kept.replicas = replicas;
+            kept.partial = partial;
+            announcement(&kept)
+        };
+        assert_eq!(line(0, false), None);
+        assert!(line(0, true).unwrap().contains("could not be listed in full"));
+        assert!(line(2, false).unwrap().contains("deletes 2 replicas"));
+        assert!(line(2, true).unwrap().contains("deletes at least 2 replicas"));
+    }
+}
