@@ -269,7 +269,7 @@ pub async fn grown_with<const N: usize>(configure: impl FnOnce(&Machine)) -> ([M
     let key = machines[0].init("");
     machines[0].configure(
         "backup:\n",
-        "garbage: {interval: 300ms}\nbackup:\n  log_interval: 1s\n",
+        "garbage: {interval: 300ms, cold_start_wait: 0s}\nbackup:\n  log_interval: 1s\n",
     );
     configure(&machines[0]);
     machines[0].serve();

@@ -62,6 +62,9 @@ pub struct StateDigest {
     pub digest: String,
 }
 
+/// Lets a restarted cluster delete at once. Releases before 0.8.0 refuse the key.
+const NO_COLD_START_WAIT: &str = "  cold_start_wait: 0s\n";
+
 /// A node and the folder that it lives in.
 #[derive(Debug)]
 pub struct Node {
@@ -106,7 +109,7 @@ impl Node {
              data_dir: {data}\n\
              encryption:\n  enabled: true\n  master_key_file: {key}\n\
              backends:\n  - name: disk\n    type: fs\n    path: {backend}\n\
-             garbage:\n  min_age: 0s\n  interval: 20ms\n\
+             garbage:\n{NO_COLD_START_WAIT}  min_age: 0s\n  interval: 20ms\n\
              sessions:\n  second_sweep_after: 1ms\n\
              users:\n  - access_key_id: {ACCESS_KEY}\n    secret_access_key: {SECRET_KEY}\n    allowed_buckets: [\"*\"]\n\
              {EXTRA}{extra}",
@@ -265,6 +268,11 @@ impl Node {
 
     /// Runs another binary than the one under test, or that one again, from the next start on.
     pub fn use_binary(&mut self, binary: Option<PathBuf>) {
+        match (&self.binary, &binary) {
+            (None, Some(_)) => self.configure(NO_COLD_START_WAIT, ""),
+            (Some(_), None) => self.configure("\ngarbage:\n", &format!("\ngarbage:\n{NO_COLD_START_WAIT}")),
+            _ => {}
+        }
         self.binary = binary;
     }
 

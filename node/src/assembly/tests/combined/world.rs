@@ -137,6 +137,10 @@ impl World {
             "disk_reserve": "1MiB",
             "backup": {"enabled": true},
         });
+        if seed & TIMED == 0 {
+            // Stepped worlds do not run the task that ends the wait.
+            world.config["garbage"]["cold_start_wait"] = json!("0s");
+        }
         world
     }
 

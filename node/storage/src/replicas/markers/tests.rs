@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_backend::listing::MAX_PAGE;
-use node_backend::{Body, ErrorKind, Identity, ListRequest, Listing, Operation, PutMode, PutOptions};
+use node_backend::{Body, ErrorKind, Identity, ListRequest, Listing, Operation, PutMode, PutOptions, Target};
 use raft_types::{BackendNonce, Incarnation};
 
 use super::object::Stamp;
-use super::{Conflict, ConflictState, DiscardedHistory, MarkerError};
+use super::{Conflict, ConflictState, DeletionWait, DiscardedHistory, MarkerError};
 use crate::replicas::AttachedBackend;
 use crate::testing::{Options, World, bytes};
 
@@ -100,6 +100,34 @@ async fn a_foreign_marker_stops_deletes_and_keyrings_everywhere() {
         assert_eq!(world.get("new").await.unwrap(), bytes(2, 100));
         world.shutdown().await;
     }
+}
+
+#[tokio::test]
+async fn a_wait_refuses_deletes_only_at_marked_shared_backends() {
+    let world = with_garbage().await;
+    let after_start =
+        || DeletionWait::after_start(&world.metadata.local(), &world.attached.policy()).unwrap();
+    advance(&world).await.unwrap();
+    assert!(after_start().is_empty());
+    world.change_policy(|policy| {
+        for listed in &mut policy.backends {
+            listed.outlives_machines = true;
+        }
+    });
+    after_start().begin(&world.metadata).await.unwrap();
+
+    world.jobs.collect().await;
+    assert_eq!(replicas(&world), [1, 0]);
+    let attached = backend(&world);
+    let target = Target::current(attached.marker().unwrap().key.clone());
+    assert!(attached.backend.delete(&[target]).await.unwrap_err().is_unsent());
+    attached.vacate().await.unwrap_err();
+    assert_eq!(stored(&world), Some(committed(&world)));
+
+    DeletionWait::end(&world.metadata, |_| true).await.unwrap();
+    world.jobs.collect().await;
+    assert_eq!(replicas(&world), [0, 0]);
+    world.finish().await;
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@
 
 mod access;
 mod churn;
+mod copies;
 mod corruption;
 mod digests;
 pub(super) mod disks;

@@ -54,6 +54,7 @@ pub(super) struct Account {
     pub(super) late_responses: u64,
     pub(super) ranged_gets: u64,
     pub(super) requests: u64,
+    pub(super) marker_reads: u64,
     egress_by_month: BTreeMap<String, u64>,
 }
 
@@ -153,6 +154,7 @@ impl Account {
     fn respond(&mut self, head: &Parts, body: Bytes) -> Reply {
         let key = head.uri.path()[1..].split_once('/').map_or("", |(_, key)| key);
         self.requests += 1;
+        self.marker_reads += u64::from(head.method == http::Method::GET && key.ends_with("/marker/current"));
         if let Some((status, code)) = self.refusal {
             return error(status, code);
         }
