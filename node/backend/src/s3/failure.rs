@@ -148,6 +148,10 @@ impl Refusal {
                 retry_after: self.retry_after,
             },
             (_, 507, _) | (_, _, "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded") => ErrorKind::Full,
+            // Backblaze B2 denies uploads once the account has reached its storage cap.
+            (Put, 403, _) if self.message.to_ascii_lowercase().contains("storage cap exceeded") => {
+                ErrorKind::Full
+            }
             (_, 408 | 409, _) | (_, _, "RequestTimeout" | "IncompleteBody") => ErrorKind::Unavailable,
             // Whatever this provider has against a request, another may take it.
             (_, 300..=499 | 501, _) | (_, _, "AccessDenied") => ErrorKind::Denied,
@@ -283,7 +287,15 @@ fn error_element(body: &[u8], name: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::Refusal;
+    use super::{ErrorKind, Operation, Refusal};
+
+    #[test]
+    fn a_reached_storage_cap_is_a_full_backend() {
+        let kind = |message| Refusal::new(403, Some("AccessDenied"), Some(message)).kind(Operation::Put);
+        let capped = kind("Cannot upload files, storage cap exceeded.");
+        assert!(matches!(capped, ErrorKind::Full));
+        assert!(matches!(kind("Access Denied"), ErrorKind::Denied));
+    }
 
     #[test]
     fn a_refused_kms_key_is_not_blamed_on_the_access_key() {
