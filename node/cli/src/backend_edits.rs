@@ -35,7 +35,8 @@ const CONNECTION_KEYS: [&str; 8] = [
 #[derive(Subcommand)]
 pub(crate) enum EditCommand {
     /// Add a bucket at a provider, or a shared directory. Writes, reads, lists and deletes a test object there first,
-    /// and waits until the backend is active.
+    /// and waits until the backend is active. If `init` has set up a single disk, the second backend raises the
+    /// replication factor to 2, provided that the objects fit there.
     Add(Box<AddArgs>),
     /// Change a backend's quota, budgets, prices, key or location. Settings that are not named stay as they are.
     Set(Box<SetArgs>),
@@ -51,6 +52,9 @@ pub(crate) struct AddArgs {
     name: String,
     #[command(flatten)]
     keys: KeyArgs,
+    /// Keep the replication factor of 1 that `init` has chosen for a single disk, and copy nothing.
+    #[arg(long)]
+    keep_factor: bool,
     /// Only read from the backend, show the change, and apply nothing.
     #[arg(long)]
     dry_run: bool,
@@ -178,6 +182,7 @@ impl AddArgs {
     ) -> Result<(), AdminError> {
         let mut edit = self.keys.edit(self.name).await?;
         edit.dry_run = self.dry_run;
+        edit.keep_factor = self.keep_factor;
         let added = warnings::print(BackendsClient::new(node.channel()).add_backend(edit).await?);
         report(&added, "added", form)?;
         if added.applied {
@@ -358,6 +363,19 @@ fn show_edit(edited: &EditedBackend, verb: &str) -> String {
     if edited.limits.is_empty() {
         lines.push("no quota and no budget".to_owned());
     }
+    if let Some(size) = edited.second_replica_bytes {
+        let decline = if edited.applied {
+            ""
+        } else {
+            "; --keep-factor declines"
+        };
+        lines.push(format!(
+            "replication.factor is raised from 1 to 2, so that objects survive the loss of a backend; this copies {} \
+             to {}{decline}",
+            bytes(size),
+            edited.backend
+        ));
+    }
     lines.join("\n")
 }
 
@@ -453,6 +471,18 @@ mod tests {
         assert_eq!(
             show_edit(&edited, "added"),
             "quota_bytes: 10 GiB (10737418240 bytes)"
+        );
+    }
+
+    #[test]
+    fn raised_factor_is_shown_with_its_size() {
+        let mut edited = EditedBackend::default();
+        edited.backend = "east".to_owned();
+        edited.second_replica_bytes = Some(10 << 30);
+        let shown = show_edit(&edited, "added");
+        assert!(
+            shown.ends_with("copies 10 GiB to east; --keep-factor declines"),
+            "{shown}"
         );
     }
 }

@@ -171,12 +171,14 @@ pub(crate) fn add_dialog(context: &ConsoleContext<'_>) -> Result<Markup, Problem
         (select("Node", "node", "", &names))
         (input("Directory", "path", "", "An empty directory that exists on that node, and that its service can write to."))
     };
+    let is_second = queries::backends(&context.tables()).map_err(fault)?.len() == 1;
     let fields = html! {
         (input("Name", "name", "", "It cannot be changed later."))
         (radios("Type", "type", "s3", &TYPES))
         (when("type", &["s3"], provider))
         (when("type", &["node"], disk))
         (text_input(&QUOTA, &Value::Null))
+        @if is_second { (checkbox("Keep one replica of each object, and copy nothing", "keep_factor", false)) }
     };
     Ok(dialog("Add backend", "add-backend", fields))
 }
@@ -234,6 +236,9 @@ pub(crate) async fn add(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
     Ok(Done::details(html! {
         h2 { "Backend added" }
         p { "It becomes active once every node can reach it. " (prose(&added.purpose)) }
+        @if let Some(size) = added.second_replica_bytes {
+            p { "Objects now get two replicas, so " (bytes(size)) " are copied to it." }
+        }
         (limits(&added))
         p { (prose(NEW_KIT)) }
     }))
@@ -285,6 +290,7 @@ fn addition(form: &Params) -> Result<BackendEdit, Problem> {
     }
     let mut edit = difference(form, &Value::Null)?;
     edit.set.push(format!("type={kind}"));
+    edit.keep_factor = form.has("keep_factor");
     if kind == "node" {
         edit.set
             .extend(["node", "path"].map(|key| format!("{key}={}", form.get(key).trim())));

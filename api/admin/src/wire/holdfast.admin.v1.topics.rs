@@ -1381,6 +1381,10 @@ pub struct BackendEdit {
     /// Allows a change of the billing day or time zone that resets the month's usage.
     #[prost(bool, tag = "5")]
     pub accept_usage_reset: bool,
+    /// Keeps the replication factor of 1 that `init` has chosen for a single disk. Otherwise, adding the second backend
+    /// raises it to 2, if the objects fit there.
+    #[prost(bool, tag = "6")]
+    pub keep_factor: bool,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -1405,6 +1409,9 @@ pub struct EditedBackend {
     /// Without managed settings, the text for the configuration files, with secrets redacted. Otherwise empty.
     #[prost(string, tag = "7")]
     pub yaml: ::prost::alloc::string::String,
+    /// Set if the replication factor is raised from 1 to 2: the bytes that are then copied to the new backend.
+    #[prost(uint64, optional, tag = "8")]
+    pub second_replica_bytes: ::core::option::Option<u64>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

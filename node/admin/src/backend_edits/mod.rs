@@ -1,6 +1,7 @@
 //! The `Backends` service of `api/proto/backends.proto`.
 
 mod document;
+mod initial_factor;
 mod report;
 mod selection;
 
@@ -91,14 +92,23 @@ impl AdminService {
         if kind == EditKind::Update {
             seen.check(present.revision.to_string())?;
         }
-        let new = document::edited(&old, edit, kind)?;
+        let requested = document::edited(&old, edit, kind)?;
+        let is_managed = self.config.lock().cluster.file.is_managed();
+        let mut raised = None;
+        if kind == EditKind::Add && is_managed && !edit.keep_factor {
+            let added = listed(&requested, &name)?;
+            raised = Box::pin(self.raise_initial_factor(&old, &requested, added)).await?;
+        }
+        let bytes_to_copy = raised.as_ref().map(|raised| raised.bytes_to_copy);
+        let new = raised.map_or_else(|| requested.clone(), |raised| raised.settings);
         let backend = listed(&new, &name)?;
         let changes = old
             .changes_to(&new)
             .map_err(|problems| Error::Internal(problems.to_string()))?;
         let mut edited = report::describe(&new, backend, &changes);
+        edited.second_replica_bytes = bytes_to_copy;
         edited.resets_usage = kind == EditKind::Update && self.resets_usage(&old, &new, &name);
-        if !self.config.lock().cluster.file.is_managed() {
+        if !is_managed {
             // The files would no longer match the cluster's settings, and only they can hold credentials.
             edited.yaml = report::yaml(&new, &name, &changes)?;
             return Ok(edited);
@@ -122,7 +132,8 @@ impl AdminService {
             }
             EditKind::Update => Box::pin(self.try_backends(&old, &new, &changes, mode)).await?,
         }
-        self.warn_of_effect(&old, &new, None).await?;
+        // The preview knows only attached backends, so it would find no place for the replicas of a raised factor.
+        self.warn_of_effect(&old, &requested, None).await?;
         if edit.dry_run {
             self.agreement.check_names(&new).await.map_err(refused)?;
             return Ok(edited);

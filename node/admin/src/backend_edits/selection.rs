@@ -169,7 +169,7 @@ impl AdminService {
 }
 
 /// Whether the factor is 1 only because the cluster has a single disk, and no placement builds on it.
-fn has_initial_factor(settings: &ClusterSettings) -> bool {
+pub(super) fn has_initial_factor(settings: &ClusterSettings) -> bool {
     let mut classes = settings.classes.defined.iter();
     let mut buckets = settings.bucket_policies.values();
     settings.replication.factor == 1

@@ -8,6 +8,7 @@ use api_admin::proto::{BackendEdit, BackendSelection};
 use node_config::FileSource;
 use node_storage::testing::{Options, World, bytes};
 use raft_machine::queries;
+use serde_json::json;
 
 use super::users::request;
 use super::{admin_service, file};
@@ -21,6 +22,10 @@ backends:
 
 /// Two backends, and 1 MiB on the first.
 async fn cluster(is_managed: bool) -> (World, Administrator) {
+    Box::pin(cluster_of(BACKENDS, is_managed)).await
+}
+
+async fn cluster_of(settings: &str, is_managed: bool) -> (World, Administrator) {
     let world = Box::pin(World::with(Options {
         backends: 2,
         ..Options::default()
@@ -32,7 +37,7 @@ async fn cluster(is_managed: bool) -> (World, Administrator) {
         settings_file: is_managed.then(|| "/unused".into()),
         ..FileSource::default()
     });
-    Box::pin(service.agreement.reach(&file(BACKENDS))).await.unwrap();
+    Box::pin(service.agreement.reach(&file(settings))).await.unwrap();
     let admin = Administrator::default();
     admin.open(service);
     (world, admin)
@@ -89,6 +94,85 @@ async fn add_tries_the_location_and_creates_the_record() {
         .unwrap_err();
     assert!(again.message().contains("backends set nas"), "{again}");
     world.shutdown().await;
+}
+
+/// The settings that `init` writes for one disk.
+const ONE_DISK: &str = "backends:\n  - {name: memory-1, type: node, node: one, path: /srv/disk}\n";
+
+/// The bytes that adding a directory would copy, and the warnings.
+async fn planned_copy(admin: &Administrator, items: &str, keep_factor: bool) -> (Option<u64>, String) {
+    let folder = tempfile::tempdir().unwrap();
+    let mut edit = edit("nas", &format!("path={} {items}", folder.path().display()));
+    edit.dry_run = true;
+    edit.keep_factor = keep_factor;
+    let (added, warnings) = node_cluster::warnings::collect(admin.add_backend(request(edit))).await;
+    let added = added.unwrap().into_inner();
+    let is_raised = added
+        .changes
+        .iter()
+        .any(|change| change.key == "replication.factor");
+    assert_eq!(is_raised, added.second_replica_bytes.is_some());
+    (added.second_replica_bytes, warnings.concat())
+}
+
+#[tokio::test]
+async fn add_raises_the_initial_factor_if_the_data_fits() {
+    let (world, admin) = Box::pin(cluster_of(&format!("disk_reserve: 1MiB\n{ONE_DISK}"), true)).await;
+    for (items, limit) in [
+        ("quota_bytes=1100KiB", "the quota"),
+        ("ingress_byte_limit=1MiB", "ingress limit"),
+    ] {
+        let (copied, warnings) = planned_copy(&admin, items, false).await;
+        assert_eq!(copied, None);
+        assert!(
+            warnings.contains("keep one replica") && warnings.contains(limit),
+            "{warnings}"
+        );
+    }
+    let (copied, warnings) = planned_copy(&admin, "quota_bytes=1GiB", false).await;
+    assert!(copied.is_some() && !warnings.contains("replica"), "{warnings}");
+    assert_eq!(planned_copy(&admin, "quota_bytes=1GiB", true).await.0, None);
+    assert_eq!(planned_copy(&admin, "offsite=true", false).await.0, None);
+
+    let folder = tempfile::tempdir().unwrap();
+    let added = admin
+        .add_backend(request(directory(folder.path())))
+        .await
+        .unwrap();
+    let stored = queries::backend_counters(&world.metadata.local(), world.backends[0].id).unwrap();
+    assert_eq!(added.get_ref().second_replica_bytes, Some(stored.stored_bytes));
+    let shown = admin.service().unwrap().settings().await.unwrap().yaml;
+    assert!(shown.contains("factor: 2"), "{shown}");
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn add_keeps_a_factor_that_init_has_not_chosen() {
+    for (settings, file_keys) in [
+        (
+            format!("{ONE_DISK}  - {{name: pooled, path: /mnt/pooled, shared: true}}"),
+            json!(null),
+        ),
+        (
+            format!("{ONE_DISK}storage_classes: [{{name: STANDARD, replication_factor: 1}}]"),
+            json!(null),
+        ),
+        (
+            "backends: [{name: memory-1, path: /srv/disk}]".to_owned(),
+            json!(null),
+        ),
+        (ONE_DISK.to_owned(), json!({"replication": {"factor": 1}})),
+    ] {
+        let (world, admin) = Box::pin(cluster_of(&settings, true)).await;
+        admin.service().unwrap().config.lock().cluster.file = Arc::new(FileSource {
+            settings_file: Some("/unused".into()),
+            cluster_keys: file_keys,
+            ..FileSource::default()
+        });
+        let (copied, _) = planned_copy(&admin, "quota_bytes=1GiB", false).await;
+        assert_eq!(copied, None, "{settings}");
+        world.shutdown().await;
+    }
 }
 
 #[tokio::test]
