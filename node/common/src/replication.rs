@@ -38,7 +38,8 @@ impl Default for ReplicationSettings {
 /// What becomes of a write when fewer backends are usable than `write_copies`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortage {
-    /// `write_copies_strict` is not given.
+    /// `write_copies_strict` is not given. From feature level 11, it fails if full backends are the cause. Otherwise it
+    /// is acknowledged with fewer replicas.
     Unset,
     /// It is acknowledged with those that there are, and repaired later.
     Recorded,

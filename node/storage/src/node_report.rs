@@ -108,6 +108,9 @@ pub struct About {
     /// Whether the file system of its data directory is running out of inodes.
     #[prost(bool, tag = "35")]
     pub lacks_inodes: bool,
+    /// The ids of the backends that keep refusing its writes for lack of space. Empty from releases up to 0.7.0.
+    #[prost(uint32, repeated, tag = "47")]
+    pub full_backends: Vec<u32>,
     /// What its jobs have done since it leads; nothing of a follower.
     #[prost(message, repeated, tag = "110")]
     pub jobs: Vec<JobReport>,

@@ -112,7 +112,7 @@ async fn every_object_keeps_its_copies_through_outage_quota_drain_and_kills() {
     cluster.assert_running();
 }
 
-/// The file, with its waits of five minutes shortened.
+/// The file, with its waits of five minutes shortened. Writes go on while one provider is full.
 fn settings() -> String {
     let mut is_kept = false;
     let lines = FILE.split_inclusive('\n').filter(|line| {
@@ -121,7 +121,11 @@ fn settings() -> String {
         }
         is_kept
     });
-    lines.collect::<String>().replace("\"5m\"", "300ms")
+    let file = lines.collect::<String>().replace("\"5m\"", "300ms");
+    file.replace(
+        "\nreplication:\n",
+        "\nreplication:\n  write_copies_strict: false\n",
+    )
 }
 
 /// A backend that is looked at through its provider.

@@ -167,8 +167,9 @@ section! {
         /// Number of replicas verified before a write is acknowledged; at most `factor`. Defaults to 2, or 1 if
         /// `factor` is 1.
         write_copies: Option<u32> = key(Form::Count(1, 16)).live();
-        /// Fail writes with 503 when fewer than `write_copies` backends are usable. If false, such writes are
-        /// acknowledged with fewer replicas and repaired later.
+        /// What a write gets when fewer than `write_copies` backends are usable. If true, it fails. If false, it is
+        /// acknowledged with fewer replicas and repaired later. Unset, it fails with 507 if full backends are the cause,
+        /// and is acknowledged if they are down or over their budgets; below feature level 11, unset means false.
         shortage: Option<Shortage> = key(Form::Flag).named("write_copies_strict").live();
         /// Fail writes with 503 unless their replicas reach this many machines. At most `factor`; a bucket or class
         /// with a lower factor needs only that many.

@@ -9,7 +9,7 @@ use raft_types::current::{Outcome, Rejection};
 use raft_types::limits::MIN_PART_SIZE;
 
 use crate::keys::KeysError;
-use crate::replicas::{BeginError, EpochsError, PlaceError, ReadError, WriteError};
+use crate::replicas::{BeginError, EpochsError, FullBackends, PlaceError, ReadError, SpaceLimit, WriteError};
 pub(super) use crate::unavailable::unavailable;
 use node_common::names;
 
@@ -23,9 +23,11 @@ pub(crate) enum WriteRefusal {
 }
 
 /// A refusal for lack of space, with the hints that its message will carry. The client gets 507.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct SpaceRefusal {
     pub(super) cause: SpaceCause,
+    /// Set if the write needs space on several backends.
+    pub(super) full: Option<FullBackends>,
     /// A backend was full although its usage showed space, so a provider may have a cap below its `quota_bytes`.
     pub(super) suspects_provider_cap: bool,
     /// A protected window or a snapshot keeps deleted data.
@@ -60,8 +62,11 @@ impl From<WriteRefusal> for Error {
 
 impl From<SpaceRefusal> for Error {
     fn from(refusal: SpaceRefusal) -> Self {
-        let mut message = String::from(match refusal.cause {
+        let is_named = refusal.full.is_some();
+        let mut message = refusal.full.map(|full| format!("{full}. ")).unwrap_or_default();
+        message.push_str(match refusal.cause {
             SpaceCause::Quota => BACKEND_QUOTA,
+            SpaceCause::BackendsFull if is_named => "Delete objects, or add storage.",
             SpaceCause::BackendsFull => BACKENDS_FULL,
             SpaceCause::MetadataFull => METADATA_FULL,
         });
@@ -125,6 +130,7 @@ pub(crate) fn place_failed(error: PlaceError) -> WriteRefusal {
         PlaceError::TooLarge => Error::refused(ErrorCode::EntityTooLarge, TOO_LARGE).into(),
         PlaceError::NoCapacity { .. } => no_space(&error, SpaceCause::Quota),
         PlaceError::DisksFull => no_space(&error, SpaceCause::BackendsFull),
+        PlaceError::FullBackends(full) => too_few_with_space(full),
         PlaceError::MetadataFull => no_space(&error, SpaceCause::MetadataFull),
         PlaceError::AvailableFull => available_backends_full().into(),
         PlaceError::OverBudget => over_budget("PutObject", "write", limit_reached(BUDGET_SPENT)).into(),
@@ -171,13 +177,28 @@ pub(super) fn available_backends_full() -> Error {
 }
 
 fn no_space(error: &dyn std::error::Error, cause: SpaceCause) -> WriteRefusal {
+    WriteRefusal::NoSpace(space_refusal(error, cause))
+}
+
+fn too_few_with_space(full: FullBackends) -> WriteRefusal {
+    let cause = match full.limit {
+        SpaceLimit::Quota => SpaceCause::Quota,
+        SpaceLimit::Backend => SpaceCause::BackendsFull,
+    };
+    let mut refusal = space_refusal(&full, cause);
+    refusal.full = Some(full);
+    WriteRefusal::NoSpace(refusal)
+}
+
+fn space_refusal(error: &dyn std::error::Error, cause: SpaceCause) -> SpaceRefusal {
     metrics::counter!(names::EARLY_REJECTIONS).increment(1);
     tracing::info!(%error, "write rejected");
-    WriteRefusal::NoSpace(SpaceRefusal {
+    SpaceRefusal {
         cause,
+        full: None,
         suspects_provider_cap: false,
         has_protected_history: false,
-    })
+    }
 }
 
 /// A body was not written.
@@ -198,6 +219,7 @@ pub(crate) fn write_failed(error: WriteError) -> WriteRefusal {
             source: Some(cause), ..
         } if cause.is_over_budget() => over_budget("PutObject", "write", limit_reached(BUDGET_SPENT)).into(),
         WriteError::Full(cause) => no_space(&cause, SpaceCause::BackendsFull),
+        WriteError::FullBackends(full) => too_few_with_space(full),
         WriteError::Backends { .. } | WriteError::Key(_) => {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
@@ -347,7 +369,7 @@ mod tests {
         let WriteRefusal::NoSpace(mut refusal) = place_failed(PlaceError::DisksFull) else {
             panic!("full disks must be a refusal for lack of space");
         };
-        assert_eq!(Error::from(refusal), limit_reached(BACKENDS_FULL));
+        assert_eq!(Error::from(refusal.clone()), limit_reached(BACKENDS_FULL));
 
         refusal.suspects_provider_cap = true;
         refusal.has_protected_history = true;

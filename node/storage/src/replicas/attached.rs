@@ -239,6 +239,8 @@ pub struct Backends {
     pub(super) min_spread: ArcSwap<MinSpread>,
     /// Seeds the placement of each body.
     pub(super) routes_drawn: std::sync::atomic::AtomicU64,
+    /// Set once a write has found `Feature::FullBackends`.
+    pub(super) has_space_rule: AtomicBool,
     quotas: Quotas,
     pub(crate) capacity: ArcSwap<Capacity>,
     pub(crate) demands: DemandRegistry,

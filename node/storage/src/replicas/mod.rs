@@ -42,7 +42,7 @@ pub use placement::kept_replicas::{KeptReplicas, ReplicaCount};
 pub use placement::policy::ListedBackend;
 pub use placement::policy::StoragePolicy;
 pub use placement::quotas::Quotas;
-pub(crate) use placement::route::{PlaceError, WriteRoute};
+pub(crate) use placement::route::{FullBackends, PlaceError, SpaceLimit, WriteRoute};
 pub(crate) use placement::space::Space;
 pub use placement::view::{BackendView, SpaceSplit};
 pub use read::cache::ReadCache;

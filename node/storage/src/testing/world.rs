@@ -203,6 +203,16 @@ impl World {
         world
     }
 
+    /// A world at an earlier feature level, with a bucket. Of the options, only the backends and replicas apply.
+    pub async fn with_level(level: u32, options: Options) -> Self {
+        let mut world = Box::pin(Self::at_level(level)).await;
+        let memories = options.empty_backends();
+        world.attached.set_policy(options.policy(listed(&memories)));
+        world.backends = attach(memories, &world.metadata, &world.identity, &world.attached).await;
+        world.create_bucket().await;
+        world
+    }
+
     /// A world without a bucket.
     pub async fn empty(options: Options) -> Self {
         let master = options
@@ -267,16 +277,7 @@ impl World {
         let identity = queries::identity(&metadata.local()).unwrap().unwrap();
         let attached = Arc::new(Backends::default());
         attached.usage().connect(&metadata);
-        let listed = backends.iter().map(|memory| ListedBackend {
-            is_local: false,
-            node: None,
-            name: BackendName::clone(memory.name()),
-            domain: None,
-            host: Some(memory.name().to_string()),
-            is_provider: false,
-            outlives_machines: false,
-        });
-        attached.set_policy(options.policy(listed.collect()));
+        attached.set_policy(options.policy(listed(&backends)));
         let backends = attach(backends, &metadata, &identity, &attached).await;
         let keys = BucketKeys::open(
             metadata.clone(),
@@ -520,6 +521,19 @@ async fn attach(
         backends.push(TestBackend { id, memory, script });
     }
     backends
+}
+
+fn listed(backends: &[MemoryBackend]) -> Vec<ListedBackend> {
+    let listed = backends.iter().map(|memory| ListedBackend {
+        is_local: false,
+        node: None,
+        name: BackendName::clone(memory.name()),
+        domain: None,
+        host: Some(memory.name().to_string()),
+        is_provider: false,
+        outlives_machines: false,
+    });
+    listed.collect()
 }
 
 fn sealing(master: Option<&[u8; 32]>) -> Sealing {

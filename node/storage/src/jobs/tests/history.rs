@@ -7,6 +7,7 @@ use std::time::Duration;
 use api_s3::port::WriteConditions;
 use node_backend::fault::{Fault, When};
 use node_backend::{BodyMemory, ErrorKind, Operation};
+use node_common::Shortage;
 use node_common::findings::Code;
 use raft_machine::{history, queries};
 use raft_types::BucketId;
@@ -216,6 +217,13 @@ async fn with_history(options: Options, removed: u64) -> World {
     world
 }
 
+/// Like [`with_history`], on two backends, of which a write needs only one.
+async fn accepting_one_replica(options: Options, removed: u64) -> World {
+    let world = with_history(options, removed).await;
+    world.change_policy(|policy| policy.replication.shortage = Shortage::Recorded);
+    world
+}
+
 /// Sets a quota on the first backend.
 fn leave_free(world: &World, free: u64) {
     let name = world.attached.policy().backends[0].name.clone();
@@ -340,11 +348,42 @@ async fn a_write_waits_for_its_second_replica() {
 }
 
 #[tokio::test]
+async fn an_unbuffered_body_gets_both_replicas_on_its_retry() {
+    let options = Options {
+        budget: BodyBudget::new(BodyMemory::new(25_000)),
+        ..Options::two_copies()
+    };
+    let world = with_history(options, 3).await;
+    leave_free(&world, 0);
+    let body = bytes(9, 5_000);
+    let refusal = served(&world, world.put("new", &body)).await.unwrap_err();
+    assert!(refusal.to_string().contains("being freed"), "{refusal}");
+    world.put("new", &body).await.unwrap();
+    assert_eq!(world.blob(world.blobs_of("new")[0]).replicas.len(), 2);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_disk_that_refuses_before_its_first_report_gets_a_retry() {
+    let world = with_history(Options::two_copies(), 3).await;
+    let full = Fault::FailBefore(|| ErrorKind::Full);
+    world.backends[0].script.on(Operation::Put, When::Always, full);
+    let body = bytes(9, 5_000);
+    for _ in 0..2 {
+        let refusal = world.put("new", &body).await.unwrap_err();
+        assert!(refusal.to_string().contains("being freed"), "{refusal}");
+    }
+    let refused = world.put("new", &body).await;
+    assert!(hit_limit(&refused, "Backend memory-1 is full"), "{refused:?}");
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_replica_that_is_refused_before_the_first_report_demands_space() {
     let full = Fault::FailBefore(|| ErrorKind::Full);
     let denied = Fault::FailBefore(|| ErrorKind::Denied);
     for (fault, costs_history) in [(full, true), (denied, false)] {
-        let world = with_history(Options::two_copies(), 3).await;
+        let world = accepting_one_replica(Options::two_copies(), 3).await;
         world.backends[0].script.on(Operation::Put, When::First(1), fault);
         world.put("new", &bytes(9, 5_000)).await.unwrap();
         let replicas = world.blob(world.blobs_of("new")[0]).replicas;
@@ -359,7 +398,7 @@ async fn a_replica_that_is_refused_before_the_first_report_demands_space() {
 
 #[tokio::test]
 async fn a_refused_replica_demands_space_while_the_other_backend_is_nearly_full() {
-    let world = with_history(Options::two_copies(), 3).await;
+    let world = accepting_one_replica(Options::two_copies(), 3).await;
     let name = world.attached.policy().backends[1].name.clone();
     let used = world.attached.candidates(&world.metadata.local()).unwrap()[1].used;
     world.attached.quotas().adopt(0, [(name, used + 10_000)].into());
@@ -374,7 +413,7 @@ async fn a_refused_replica_demands_space_while_the_other_backend_is_nearly_full(
 
 #[tokio::test]
 async fn a_refusal_costs_no_history_if_the_backend_has_space() {
-    let world = with_history(Options::two_copies(), 3).await;
+    let world = accepting_one_replica(Options::two_copies(), 3).await;
     let full = Fault::FailBefore(|| ErrorKind::Full);
     world.backends[0].script.on(Operation::Put, When::First(1), full);
     world.put("new", &bytes(9, 5_000)).await.unwrap();
@@ -389,7 +428,7 @@ async fn only_the_blobs_that_lack_a_replica_demand_space() {
         blob_bytes: 200_000,
         ..Options::two_copies()
     };
-    let world = with_history(options, 0).await;
+    let world = accepting_one_replica(options, 0).await;
     let full = Fault::FailBefore(|| ErrorKind::Full);
     world.backends[0].script.on(Operation::Put, When::Nth(3), full);
     world.put("new", &bytes(9, 600_000)).await.unwrap();

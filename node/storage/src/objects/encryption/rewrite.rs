@@ -234,6 +234,7 @@ impl Gateway {
                 | PlaceError::TooNarrow
                 | PlaceError::NoCapacity { .. }
                 | PlaceError::DisksFull
+                | PlaceError::FullBackends(_)
                 | PlaceError::AvailableFull
                 | PlaceError::MetadataFull,
             ) => return Err(NO_BACKENDS),

@@ -4,6 +4,7 @@ use api_s3::port::{BodyError, Condition, Error, WriteConditions};
 use bytes::Bytes;
 use node_backend::fault::{Fault, When};
 use node_backend::{ErrorKind, Operation};
+use node_common::Shortage;
 use raft_types::records::{DeathCause, ReplicaState, WorkKind};
 
 use crate::testing::{CHUNK, Fate, Options, TestBody, World, bytes, conditions};
@@ -269,6 +270,9 @@ async fn slow_put_failing_on_one_backend_commits_and_queues_repair() {
         for (what, fault) in PUT_FAULTS {
             for bad in [0, 1] {
                 let world = World::with(Options::two_copies()).await;
+                if *what == "full" {
+                    world.change_policy(|policy| policy.replication.shortage = Shortage::Recorded);
+                }
                 world.put("before", &bytes(1, 10)).await.unwrap();
                 let script = world.backends[bad].script.clone();
                 let rule = script.on(Operation::Put, When::First(1), fault.clone());
@@ -324,6 +328,7 @@ async fn a_put_that_fails_on_all_backends_leaves_nothing_on_any() {
 #[tokio::test]
 async fn a_backend_that_fails_in_mid_body_does_not_hold_up_the_others() {
     let world = World::with(Options::two_copies()).await;
+    world.change_policy(|policy| policy.replication.shortage = Shortage::Recorded);
     world.put("before", &bytes(1, 10)).await.unwrap();
     let script = world.backends[0].script.clone();
     let rule = script.on(

@@ -8,7 +8,8 @@
 //!
 //! The route measures a shortage in three ways. Each counts only the backends that are up:
 //!
-//! - `has_space`: the metadata fits, and so does the smallest number of replicas that the policy accepts.
+//! - `has_space`: the metadata fits, and so does the smallest number of replicas that the policy accepts. By default,
+//!   that is `write_copies`, less the backends that are down or over their budgets.
 //! - `lack`: the demand if the metadata does not fit, or space limits the number of replicas. A route can have both
 //!   space and a lack, and the write then succeeds under-replicated.
 //! - `lack_of_headroom(bucket, n)`: the demand if `n` writes of this size would leave less than the full headroom.
@@ -375,8 +376,16 @@ impl WantedSpace<'_> {
 
         // If the route seems to have space, concurrent writes may have taken it. Try again if some can be freed.
         let bucket = self.bucket;
-        let lack = route.lack(bucket);
-        let Some(mut demand) = lack.or_else(|| route.lack_of_headroom(bucket, CONCURRENT_WRITES)) else {
+        let mut lack = route
+            .lack(bucket)
+            .or_else(|| route.lack_of_headroom(bucket, CONCURRENT_WRITES));
+        if let Some(full) = &refusal.full {
+            // Space on other backends would not help.
+            lack = lack
+                .and_then(|demand| only_on(demand, &full.ids))
+                .or_else(|| route.unreported_lack(bucket, &full.ids));
+        }
+        let Some(mut demand) = lack else {
             return Err(refusal.into());
         };
         demand.bytes = route.stored_bytes();
@@ -415,6 +424,13 @@ impl WantedSpace<'_> {
     pub(super) fn applied(&self) -> u64 {
         self.gateway.parts.metadata.local().applied_index()
     }
+}
+
+/// The part of a demand that concerns these backends, if any.
+fn only_on(mut demand: SpaceDemand, backends: &[BackendId]) -> Option<SpaceDemand> {
+    demand.backends.retain(|id| backends.contains(&BackendId(*id)));
+    demand.missing = demand.missing.min(demand.backends.len() as u32);
+    (demand.missing > 0).then_some(demand)
 }
 
 fn holders_of_last_blob(body: &WrittenBody) -> Vec<BackendId> {

@@ -26,6 +26,10 @@ pub struct Condition {
     pub refuses_key: bool,
     /// Whether it is a provider that keeps denying writes or is full, although reads work.
     pub refuses_writes: bool,
+    /// Whether it keeps refusing writes for lack of space, although reads work.
+    pub is_full: bool,
+    /// Whether `writes` is lowered after such a refusal, and not by an outage.
+    pub is_avoided_as_full: bool,
     /// Whether it is a slow provider or disk, or the disk of a silent node.
     pub is_slow: bool,
 }
@@ -46,6 +50,8 @@ impl Condition {
             writes: Availability::Down,
             refuses_key: false,
             refuses_writes: false,
+            is_full: false,
+            is_avoided_as_full: false,
             is_slow: false,
         }
     }
@@ -82,6 +88,7 @@ impl Backends {
         if refuses_writes && provider.is_demoted_for_refusals() {
             writes = writes.max(Outlook::Doubtful);
         }
+        let responds = reading.reads != Outlook::Bad;
         let availability = |outlook: Outlook| match outlook {
             Outlook::Good if !is_slow => Availability::Up,
             Outlook::Good | Outlook::Doubtful => Availability::Doubted,
@@ -96,6 +103,8 @@ impl Backends {
             writes: availability(writes),
             refuses_key: was_denied,
             refuses_writes,
+            is_full: responds && provider.stays_full(|| self.is_provider(&attached)),
+            is_avoided_as_full: responds && provider.was_full() && writes != Outlook::Good,
             is_slow,
         }
     }
@@ -161,6 +170,12 @@ impl Backends {
         all.filter(|attached| self.is_provider(attached) && self.condition(attached.id).refuses_key)
             .map(|attached| attached.id)
             .collect()
+    }
+
+    /// The backends that keep refusing this node's writes for lack of space.
+    pub(crate) fn refusing_as_full(&self) -> Vec<BackendId> {
+        let ids = self.all().into_iter().map(|attached| attached.id);
+        ids.filter(|id| self.condition(*id).is_full).collect()
     }
 
     fn problem_of(&self, attached: &AttachedBackend) -> Option<String> {

@@ -28,6 +28,8 @@ pub(crate) struct ProviderHealth {
     reads: Timing,
     writes: Timing,
     refused: Streak,
+    /// The latest writes, as far as they were refused for lack of space.
+    full: Streak,
     /// The writes that got an error response other than a refusal.
     failed: Streak,
     /// The response to the last refused write.
@@ -91,6 +93,11 @@ impl ProviderHealth {
     }
 
     pub(crate) fn write_failed(&mut self, kind: &ErrorKind, response: Option<ProviderResponse>) {
+        if matches!(kind, ErrorKind::Full) {
+            self.full.extend();
+        } else {
+            self.full = Streak::default();
+        }
         if matches!(kind, ErrorKind::Denied | ErrorKind::Full) {
             self.refused.extend();
             self.refusal = response;
@@ -123,6 +130,7 @@ impl ProviderHealth {
 
     pub(crate) fn forget_refusals(&mut self) {
         self.refused = Streak::default();
+        self.full = Streak::default();
         self.failed = Streak::default();
     }
 
@@ -146,6 +154,17 @@ impl ProviderHealth {
 
     pub(super) fn refuses_writes(&self) -> bool {
         self.refused.was_long_within(REFUSAL_KEPT)
+    }
+
+    /// Whether the last write was refused for lack of space.
+    pub(super) fn was_full(&self) -> bool {
+        self.full.count > 0
+    }
+
+    /// Whether writes keep being refused for lack of space. A disk's refusals count only briefly, because its reports
+    /// show when it has space again.
+    pub(super) fn stays_full(&self, is_provider: impl FnOnce() -> bool) -> bool {
+        self.full.was_long_within(DEMOTED_FOR) || (self.full.was_long_within(REFUSAL_KEPT) && is_provider())
     }
 
     pub(super) fn is_demoted_for_refusals(&self) -> bool {

@@ -2,6 +2,7 @@
 
 mod check;
 mod fork;
+mod full;
 mod lack;
 mod spare;
 mod widen;
@@ -26,10 +27,11 @@ use super::size_limit::largest_replica;
 use crate::replicas::attached::{AttachedBackend, Backends};
 use crate::replicas::write::claim::Claim;
 use crate::replicas::write::destination::{BeginError, UnsentAttempt};
-use crate::replicas::write::epoch::Epochs;
+use crate::replicas::write::epoch::{Epochs, EpochsError};
 use crate::replicas::write::writer::REPLAY;
 
 pub(crate) use check::PlaceError;
+pub(crate) use full::{FullBackends, SpaceLimit};
 
 /// A snapshot of the backends taken when a request was accepted, minus those that have failed during the request.
 #[derive(Debug)]
@@ -71,6 +73,10 @@ pub struct WriteRoute {
     /// The number of active backends that were left out for their budgets.
     over_budget: usize,
     full_disks: Vec<BackendId>,
+    /// Whether full backends may not lower the number of replicas; see `full`.
+    requires_space: bool,
+    /// The backends that have refused an attempt for lack of space, whatever their usage shows.
+    found_full: BTreeMap<BackendId, SpaceLimit>,
     /// Quota that nodes have reserved and do not give back.
     stranded: Vec<(BackendId, u64)>,
 }
@@ -96,7 +102,7 @@ fn with_factor(mut replication: ReplicationSettings, factor: Option<u32>) -> Rep
     replication
 }
 
-/// The fewest replicas with which a write is acknowledged.
+/// The fewest replicas with which a write is acknowledged while backends are down or over their budgets.
 fn fewest(replication: &ReplicationSettings) -> usize {
     match replication.shortage {
         Shortage::Unset | Shortage::Recorded => 1,
@@ -121,7 +127,7 @@ fn favour(local: &mut Candidate) {
 }
 
 impl WriteRoute {
-    /// The route of a body of `bytes` bytes.
+    /// The route of a body of `bytes` bytes that a job writes, and then makes [`fully_replicated`](Self::fully_replicated).
     ///
     /// # Errors
     /// Too few backends can store the body.
@@ -132,7 +138,9 @@ impl WriteRoute {
         class: StorageClass,
         bytes: u64,
     ) -> Result<Self, PlaceError> {
-        let route = Self::draft(backends, tables, bucket, class, bytes)?;
+        let mut route = Self::draft(backends, tables, bucket, class, bytes)?;
+        // A job waits for a full backend as it does for one that is down.
+        route.requires_space = false;
         route.check()?;
         Ok(route)
     }
@@ -157,6 +165,7 @@ impl WriteRoute {
         let replication = with_factor(policy.replication, factor);
         let mut cold = Vec::new();
         let mut local = Vec::new();
+        let mut refusing = Vec::new();
         let mut candidates = Vec::new();
         let mut over_budget = 0;
         let mut too_small = 0;
@@ -177,6 +186,9 @@ impl WriteRoute {
                 None if policy.classes.is_cold(&row.name) => cold.push(candidate.backend),
                 _ => {}
             }
+            if view.condition.is_avoided_as_full {
+                refusing.push(view.id);
+            }
             if policy.is_local(&row.name) {
                 favour(&mut candidate);
                 local.push(view.id);
@@ -194,8 +206,11 @@ impl WriteRoute {
         let size_prevents = |replicas: usize| large_enough < replicas && large_enough + too_small >= replicas;
         // Data without a class goes to cold backends only if it would otherwise be less safe.
         let is_warm = |candidate: &Candidate| !cold.contains(&candidate.backend);
-        let warm = candidates.iter().filter(|candidate| is_warm(candidate));
-        if !cold.is_empty() && spans_domains(warm, bytes, replication.factor as usize) {
+        let warm = candidates
+            .iter()
+            .filter(|candidate| is_warm(candidate) && !refusing.contains(&candidate.backend));
+        if !cold.is_empty() && spans_domains(warm, lack::stored_estimate(bytes), replication.factor as usize)
+        {
             candidates.retain(is_warm);
         }
         let mut compression = policy.compression.of(bucket);
@@ -215,7 +230,7 @@ impl WriteRoute {
                 DiskWeights::new(&survey).draw(&candidates, &local, seed)
             }
         };
-        let route = Self {
+        let mut route = Self {
             backends: Arc::clone(backends),
             candidates,
             excluded: Vec::new(),
@@ -240,8 +255,11 @@ impl WriteRoute {
             is_metadata_full: backends.capacity.load().metadata_shortfall > 0,
             over_budget,
             full_disks: full_disks.map(|view| view.id).collect(),
+            requires_space: backends.requires_space(tables)?,
+            found_full: BTreeMap::new(),
             stranded,
         };
+        route.reconsider_refusing(&refusing);
         if size_prevents(route.fewest()) {
             return Err(PlaceError::TooLarge);
         }
@@ -451,7 +469,13 @@ impl WriteRoute {
             .position(|claim| claim.backend() == id && claim.left() >= bytes);
         let mut claim = match held {
             Some(place) => self.claims.swap_remove(place),
-            None => epochs.claim(id, bytes).await?,
+            None => {
+                let claimed = epochs.claim(id, bytes).await;
+                if matches!(claimed, Err(EpochsError::NoCapacity { .. })) {
+                    self.note_full(id, SpaceLimit::Quota);
+                }
+                claimed?
+            }
         };
         let (ticket, physical) = epochs.begin_within(&mut claim, blob, stored).await?;
         if claim.left() > 0 {
@@ -467,10 +491,12 @@ impl WriteRoute {
     }
 
     /// Whether replicas on `holders` are enough to acknowledge the write: `write_copies` of them or, unless the policy
-    /// is strict, as many as are possible.
+    /// is strict or full backends are the cause, as many as are possible.
     pub(crate) fn accepts(&self, holders: &[BackendId]) -> bool {
         let has_enough = holders.len() >= self.write_copies()
-            || (holders.len() >= self.fewest() && self.place(1, holders).is_empty());
+            || (holders.len() >= self.fewest()
+                && self.place(1, holders).is_empty()
+                && self.blocking_full(holders).is_none());
         has_enough && self.is_spread(|id| holders.contains(&id))
     }
 

@@ -288,6 +288,7 @@ async fn an_epoch_that_cannot_move_on_holds_up_no_other() {
 #[tokio::test]
 async fn every_backend_with_an_attempt_is_told_even_where_it_stored_nothing() {
     let world = World::with(Options::two_copies()).await;
+    world.change_policy(|policy| policy.replication.shortage = node_common::Shortage::Recorded);
     world.put("before", &bytes(1, 10)).await.unwrap();
     world.epochs.rotate();
     let script = &world.backends[1].script;

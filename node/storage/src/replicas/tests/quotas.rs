@@ -335,6 +335,7 @@ async fn a_write_goes_to_the_backends_that_have_room() {
 #[tokio::test]
 async fn a_copy_without_room_is_a_shortage_or_a_refusal_that_leaves_nothing() {
     let mut world = limited(Options::two_copies(), &[QUOTA, 1_000]).await;
+    world.change_policy(|policy| policy.replication.shortage = Shortage::Recorded);
     world.put("short", &bytes(1, 1_000)).await.unwrap();
     assert_eq!(world.rows().work.len(), 1);
     world.change_policy(|policy| policy.replication.shortage = Shortage::Refused);
@@ -347,6 +348,7 @@ async fn a_copy_without_room_is_a_shortage_or_a_refusal_that_leaves_nothing() {
 #[tokio::test]
 async fn repair_waits_for_room_that_a_write_has_claimed() {
     let world = limited(Options::two_copies(), &[1]).await;
+    world.change_policy(|policy| policy.replication.shortage = Shortage::Recorded);
     world.put("short", &bytes(1, 1_000)).await.unwrap();
     let stored = lying_on(&world, 1);
     set_quotas(&world, &[stored]);

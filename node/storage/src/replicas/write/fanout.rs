@@ -3,7 +3,7 @@
 //! The writer calls `begin`, `start`, `write` for each piece of a stream (`write_last` for the last), and `finish`. A
 //! blob that is already in memory needs no `write`. The `WriteRoute` picks the backends and decides which of them form
 //! a quorum: `write_copies` replicas, spread over machines and zones. A policy that is not strict also *accepts* fewer
-//! once no other backend can take one.
+//! once no other backend can take one, unless full backends are the cause.
 //!
 //! A write reserves a *floor* of memory, and borrows more (its *loan*) while its client is fast. An *avoided* disk is
 //! slow or on a silent node. A *doubted* backend is avoided or has just failed, and is used after the others.
@@ -57,7 +57,7 @@ use super::replay::ReplaySource;
 use super::writer::WriteError;
 use crate::replicas::attached::AttachedBackend;
 use crate::replicas::health::slowness::{CHECK_INTERVAL, StallTimer};
-use crate::replicas::placement::route::WriteRoute;
+use crate::replicas::placement::route::{SpaceLimit, WriteRoute};
 use crate::telemetry::copies;
 
 /// How long a backend that is not needed for the acknowledgement may delay the others. Longer than typical provider
@@ -437,6 +437,9 @@ impl<'a> FanOut<'a> {
             Some(Err(failed)) => {
                 let is_idle_close = failed.cause.is_idle_close();
                 let may_retry = failed.cause.is_transient() || is_body_source_error(&failed.cause);
+                if failed.lacked_space() {
+                    self.route.note_full(backend.id, SpaceLimit::Backend);
+                }
                 self.finished.failed.push(failed.withdraw_if_unsent());
                 if self.has_lane_on(backend.id)
                     || (is_idle_close && Box::pin(self.repeat_after_idle_close(backend)).await)
@@ -531,9 +534,12 @@ impl<'a> FanOut<'a> {
         Err(self.write_error(refusal))
     }
 
-    /// The error for a write with too few attempts. Reports a failed put in preference to a refused attempt, because
-    /// the client's retry of a put may succeed.
+    /// The error for a write with too few attempts. Full backends come first, because a retry would meet them too. A
+    /// failed put comes before a refused attempt, because the client's retry of a put may succeed.
     fn write_error(&mut self, refusal: Option<BeginError>) -> WriteError {
+        if let Some(full) = self.route.blocking_full(&self.holders) {
+            return WriteError::FullBackends(full);
+        }
         let are_all_full = self.finished.failed.iter().all(FailedReplica::lacked_space);
         match (self.finished.failed.pop(), refusal) {
             (Some(failed), _) if are_all_full && !self.route.has_untried(&self.holders) => {

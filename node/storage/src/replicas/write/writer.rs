@@ -22,7 +22,7 @@ use super::loan::WriteMemory;
 use super::parallel::ParallelWrite;
 use super::replay::ReplaySource;
 use super::sealer::{BlobSealer, BodySealer};
-use crate::replicas::placement::route::WriteRoute;
+use crate::replicas::placement::route::{FullBackends, WriteRoute};
 
 /// Bodies up to this size are sealed in memory and stored in one call. For small objects, passing pieces between tasks
 /// would cost more than processing the data.
@@ -50,6 +50,9 @@ pub enum WriteError {
     /// Every backend that could take the blob is full.
     #[error(transparent)]
     Full(node_backend::Error),
+    /// Full backends have left the blob with too few replicas.
+    #[error(transparent)]
+    FullBackends(FullBackends),
     /// The client's body failed its verification, or ended early.
     #[error(transparent)]
     Body(#[from] BodyError),

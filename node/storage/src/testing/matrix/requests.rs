@@ -10,7 +10,7 @@ use node_backend::fault::{Fault, When};
 
 use super::cell::{Cell, KEY, LENGTH, Reach};
 use super::column;
-use crate::testing::{CHUNK, TestBody, bytes, collect};
+use crate::testing::{CHUNK, TestBody, bytes, collect, hit_limit};
 
 /// Too long to be stored in one call.
 const STREAMED: usize = 270_000;
@@ -62,7 +62,10 @@ async fn judge_write(cell: &mut Cell, answer: Result<(), Error>, new: Bytes) {
     cell.world.assert_handed_over().await;
     cell.end_fault(&[Put]);
     if cell.blocks(Put) && cell.row.name == "quota full" {
-        assert!(answer.unwrap_err().to_string().contains("objects are full"));
+        assert!(
+            hit_limit(&answer, "are full, and a write needs space on 2 backends"),
+            "{answer:?}"
+        );
     } else if cell.blocks(Put) && !cell.row.lies_about(Put) {
         assert!(matches!(answer, Err(Error::Unavailable { .. })), "{answer:?}");
     } else {

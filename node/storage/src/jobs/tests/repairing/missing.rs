@@ -72,6 +72,7 @@ async fn repair_stops_at_the_egress_budget_of_its_source() {
 #[tokio::test]
 async fn repair_does_not_wait_for_its_tick() {
     let mut world = world(2, 2).await;
+    world.change_policy(|policy| policy.replication.shortage = node_common::Shortage::Recorded);
     put(&world, "first", 1).await;
     let mut parts = world.take_jobs();
     parts.times.repair_tick = Duration::from_secs(3600);

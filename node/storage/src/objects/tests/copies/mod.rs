@@ -2,6 +2,7 @@
 
 mod doubted;
 mod failing;
+mod full;
 mod narrow_link;
 mod parallel;
 mod placing;

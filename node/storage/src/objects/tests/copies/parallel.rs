@@ -400,6 +400,17 @@ async fn a_quota_is_claimed_once_and_before_the_first_byte() {
 }
 
 #[tokio::test]
+async fn a_provider_that_fills_up_during_a_cut_body_fails_the_write() {
+    let world = providers(2).await;
+    let full = Fault::FailAfter(|| ErrorKind::Full);
+    world.backends[1].script.on(Operation::Put, When::Nth(2), full);
+    let refused = world.put("k", &bytes(1, CUT)).await;
+    assert!(hit_limit(&refused, "Backend memory-2 is full"), "{refused:?}");
+    assert_eq!(world.get("k").await, Err(Error::NoSuchKey { marker: None }));
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_body_that_nearly_fills_a_quota_is_not_cut() {
     let world = providers(2).await;
     let name = world.attached.policy().backends[0].name.clone();

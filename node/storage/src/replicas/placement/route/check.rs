@@ -2,7 +2,7 @@
 
 use raft_machine::Fault;
 
-use super::WriteRoute;
+use super::{FullBackends, WriteRoute};
 
 /// Why a body is refused before its first byte.
 #[derive(Debug, thiserror::Error)]
@@ -22,6 +22,9 @@ pub(crate) enum PlaceError {
     /// The body would fit if disks had more free space.
     #[error("too few disks have free space")]
     DisksFull,
+    /// Full backends would leave the body with too few replicas.
+    #[error(transparent)]
+    FullBackends(FullBackends),
     /// The remaining space for metadata is kept for deletes.
     #[error("the disks of the data directories are full")]
     MetadataFull,
@@ -47,6 +50,9 @@ impl WriteRoute {
     pub(crate) fn check(&self) -> Result<(), PlaceError> {
         if self.is_metadata_full {
             return Err(PlaceError::MetadataFull);
+        }
+        if let Some(full) = self.blocking_full(&[]) {
+            return Err(PlaceError::FullBackends(full));
         }
         let bytes = self.bytes;
         let needed = self.fewest();

@@ -76,6 +76,7 @@ impl WriteRoute {
             probed: self.probed.clone(),
             claims: std::mem::take(&mut self.claims),
             full_disks: self.full_disks.clone(),
+            found_full: self.found_full.clone(),
             stranded: self.stranded.clone(),
             ..*self
         }
@@ -91,6 +92,7 @@ impl WriteRoute {
 
     /// Keeps the later blobs away from the backends that `fork` has abandoned.
     pub(crate) fn adopt_exclusions(&mut self, fork: &Self) {
+        self.found_full.extend(&fork.found_full);
         for id in &fork.excluded {
             if !self.excluded.contains(id) {
                 self.exclude(*id);

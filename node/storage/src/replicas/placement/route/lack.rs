@@ -10,10 +10,15 @@ use crate::replicas::placement::demand::max_headroom;
 /// An allowance for a replica's footer and its last block.
 const OVERHEAD: u64 = 4096;
 
+/// An estimate of the size of one replica of a body of `bytes` bytes.
+pub(super) fn stored_estimate(bytes: u64) -> u64 {
+    bytes.saturating_add(bytes / 256 + OVERHEAD)
+}
+
 impl WriteRoute {
     /// An estimate of the size of one replica.
     pub(crate) fn stored_bytes(&self) -> u64 {
-        self.bytes.saturating_add(self.bytes / 256 + OVERHEAD)
+        stored_estimate(self.bytes)
     }
 
     /// The replication factor, as far as the backends that are up allow it.
@@ -23,12 +28,15 @@ impl WriteRoute {
 
     /// Whether the backends that are up have space for as few replicas as the policy accepts.
     pub(crate) fn has_space(&self) -> bool {
-        !self.is_metadata_full && self.suffice(self.fewest(), &|one| self.fits(one, self.stored_bytes()))
+        !self.is_metadata_full
+            && self.suffice(self.fewest_with_space(), &|one| {
+                self.fits(one, self.stored_bytes())
+            })
     }
 
     /// Whether the backends that are up would do, but for their space.
     pub(crate) fn lacks_only_space(&self) -> bool {
-        !self.has_space() && self.suffice(self.fewest(), &|_| true)
+        !self.has_space() && self.suffice(self.fewest_with_space(), &|_| true)
     }
 
     /// The demand for the replicas that have no place.
@@ -45,7 +53,7 @@ impl WriteRoute {
         let bytes = self.stored_bytes();
         let fits = |one: &Candidate| self.fits(one, bytes);
         self.demand(bucket, bytes, &fits)
-            .filter(|_| !self.suffice(self.fewest(), &fits))
+            .filter(|_| !self.suffice(self.fewest_with_space(), &fits))
     }
 
     /// The demand for headroom, if so many writes like this one would leave less than its maximum.
@@ -61,17 +69,28 @@ impl WriteRoute {
         self.demand(bucket, 0, &|one| holders.contains(&one.backend))
     }
 
+    /// The demand for the disks among `refused` whose usage may not show yet that they are full. One that keeps
+    /// refusing has had time to report, so it has a limit that freeing space is not known to lift.
+    pub(crate) fn unreported_lack(&self, bucket: BucketId, refused: &[BackendId]) -> Option<SpaceDemand> {
+        let is_unreported = |id: BackendId| {
+            refused.contains(&id)
+                && self.backends.are_disks([id].into_iter())
+                && !self.backends.condition(id).is_full
+        };
+        self.demand(bucket, self.stored_bytes(), &|one| !is_unreported(one.backend))
+    }
+
     /// Whether space on these backends would let the write succeed, or bring it closer to `write_copies`.
     pub(crate) fn gains_from(&self, freed: &[BackendId]) -> bool {
         let fits_now = |one: &Candidate| self.fits(one, self.stored_bytes());
         let fits_then = |one: &Candidate| fits_now(one) || freed.contains(&one.backend);
         let possible = self.writable().filter(|one| fits_then(one)).count();
-        let replicas = possible.min(self.write_copies()).max(self.fewest());
+        let replicas = possible.min(self.write_copies()).max(self.fewest_with_space());
         self.suffice(replicas, &fits_then) && !self.suffice(replicas, &fits_now)
     }
 
     fn demand(&self, bucket: BucketId, bytes: u64, fits: &dyn Fn(&Candidate) -> bool) -> Option<SpaceDemand> {
-        let replicas = self.possible_replicas().max(self.fewest());
+        let replicas = self.possible_replicas().max(self.fewest_with_space());
         if self.suffice(replicas, fits) || !self.suffice(replicas, &|_| true) {
             return None;
         }
