@@ -29,7 +29,24 @@ impl AdminService {
                 .extend(turned_on.map(|what| LevelFeature { level, what }));
             upgrade.features.sort_by_key(|feature| feature.level);
         }
+        Box::pin(self.warn_of_full_backends(&mut upgrade)).await;
         Ok(upgrade)
+    }
+
+    /// Lists the writes that `Feature::FullBackends` would refuse now, after the features of its level.
+    async fn warn_of_full_backends(&self, upgrade: &mut Upgrade) {
+        let level = Feature::FullBackends.since().0;
+        if upgrade.feature_level >= level {
+            return;
+        }
+        for refusal in self.writes_refused_after_upgrade().await {
+            let what = format!(
+                "warning: at this level, {refusal}. To accept fewer replicas instead, set \
+                 replication.write_copies_strict to false"
+            );
+            upgrade.features.push(LevelFeature { level, what });
+        }
+        upgrade.features.sort_by_key(|feature| feature.level);
     }
 
     /// What `Feature::DefaultProtection` turns on in this cluster, with the costs. Status reports unreadable settings.

@@ -32,7 +32,12 @@ impl UpgradeArgs {
         eprintln!("holdfast: {}", summary(before.feature_level, &upgrade));
         for feature in &before.features {
             if feature.level <= upgrade.feature_level {
-                eprintln!("holdfast: now on: {}", feature.what);
+                let label = if feature.what.starts_with("warning: ") {
+                    ""
+                } else {
+                    "now on: "
+                };
+                eprintln!("holdfast: {label}{}", feature.what);
             }
         }
         Ok(())

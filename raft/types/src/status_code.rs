@@ -305,7 +305,7 @@ catalogue! {
         "Writes are refused, because too few failure domains are available."
         => "Bring the backends back, or lower the setting that the message names.";
     WritesRefused = "writes-refused", Problem, after 0,
-        "Every backend for new objects is down, full, cordoned or over budget."
+        "Every backend for new objects is down, full, cordoned or over budget, or too few have space for their replicas."
         => "Bring one back, raise its limit with `holdfast admin backends set`, or add a backend.";
     WritesDegraded = "writes-degraded", Problem, after 0,
         "A spent budget leaves new objects with fewer replicas than their factor."

@@ -51,6 +51,7 @@ pub(crate) struct Assessed {
     pub(crate) status: ClusterStatus,
     pub(crate) health: Health,
     has_unreachable_blobs: bool,
+    refused_after_upgrade: Vec<String>,
 }
 
 impl Administrator {
@@ -86,6 +87,12 @@ impl AdminService {
     pub(crate) async fn has_unreachable_blobs(&self) -> bool {
         let assessed = Box::pin(self.assess_with(Caller::Operator, Tables::read)).await;
         assessed.has_unreachable_blobs
+    }
+
+    /// The refusals of writes that finalizing the upgrade would add, each as a sentence.
+    pub(crate) async fn writes_refused_after_upgrade(&self) -> Vec<String> {
+        let assessed = Box::pin(self.assess_with(Caller::Monitor, Tables::read)).await;
+        assessed.refused_after_upgrade
     }
 
     pub(crate) async fn assess_with(&self, caller: Caller, read: fn(&View) -> Tables) -> Assessed {
@@ -206,6 +213,7 @@ impl AdminService {
             status,
             health: findings.health,
             has_unreachable_blobs: findings.has_unreachable_blobs,
+            refused_after_upgrade: findings.refused_after_upgrade,
         }
     }
 

@@ -135,6 +135,61 @@ async fn claims_about_writes_follow_the_budgets_of_the_class() {
 }
 
 #[tokio::test]
+async fn claims_about_writes_follow_a_full_backend() {
+    let world = two_of_three().await;
+    let quota = [("memory-2".parse().unwrap(), 150_000)];
+    world.attached.quotas().adopt(0, quota.into());
+    let full = health(&world).await;
+    let what = message(&full, Code::WritesRefused).unwrap();
+    assert!(
+        what.contains("space on 2 backends, and memory-2 is full"),
+        "{what}"
+    );
+    for (shortage, is_refused) in [(Shortage::Unset, true), (Shortage::Recorded, false)] {
+        world.change_policy(|policy| policy.replication.shortage = shortage);
+        assert_eq!(shows(&world, Code::WritesRefused).await, is_refused);
+        assert_eq!(world.put("new", &bytes(2, 100_000)).await.is_err(), is_refused);
+    }
+
+    world.change_policy(|policy| policy.replication.shortage = Shortage::Unset);
+    limit_ingress(&world, 1, 1);
+    assert!(!shows(&world, Code::WritesRefused).await);
+    world.put("new", &bytes(2, 100_000)).await.unwrap();
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_provider_that_is_full_below_its_quota_refuses_writes() {
+    let world = two_of_three().await;
+    world.change_policy(|policy| policy.backends[1].is_provider = true);
+    let script = &world.backends[1].script;
+    let rule = script.on(
+        Operation::Put,
+        When::Always,
+        Fault::FailBefore(|| ErrorKind::Full),
+    );
+    for _ in 0..3 {
+        world.put("new", &bytes(2, 100)).await.unwrap_err();
+    }
+    assert!(shows(&world, Code::WritesRefused).await);
+    script.end(rule);
+    world.put("new", &bytes(2, 100)).await.unwrap();
+    assert!(!shows(&world, Code::WritesRefused).await);
+
+    let service = admin_service(&world);
+    let about = About {
+        full_backends: vec![world.backends[1].id.0],
+        ..About::default()
+    };
+    let is_refused_elsewhere = finds(&world, &service, Code::WritesRefused, |facts| {
+        facts.received.insert(NodeId(99), received(about));
+    });
+    assert!(is_refused_elsewhere.await);
+    drop(service);
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_repair_that_exceeds_a_budget_names_the_command() {
     let world = two_of_three().await;
     world.put("other", &bytes(2, 100_000)).await.unwrap();

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use api_admin::port::{Admin, Error};
+use node_common::findings::Code;
 use node_storage::node_report::About;
-use node_storage::testing::World;
+use node_storage::testing::{Options, World, bytes};
 use raft_types::records::NodeRecord;
 use raft_types::{FeatureLevel, NodeId, SessionId};
 
 use super::admin_service;
+use super::findings::shows;
 use super::status::{node, received};
 use crate::service::ReceivedReport;
 use crate::upgrade::Levels;
@@ -77,6 +79,34 @@ async fn a_new_cluster_is_at_the_newest_level_and_has_nothing_to_raise() {
     assert_eq!(admin_service.status().await.feature_level, newest);
     drop(admin_service);
     world.finish().await;
+}
+
+#[tokio::test]
+async fn upgrade_warns_of_writes_that_it_would_refuse() {
+    let world = Box::pin(World::with_level(10, Options::two_copies())).await;
+    world.put("k", &bytes(1, 100_000)).await.unwrap();
+    let service = admin_service(&world);
+    world.jobs.send_report().await;
+    for (quota, is_full) in [(1 << 30, false), (150_000, true)] {
+        let quotas = [("memory-2".parse().unwrap(), quota)];
+        world.attached.quotas().adopt(0, quotas.into());
+        let features = service.upgrade().await.unwrap().features;
+        let warning = features
+            .iter()
+            .find(|feature| feature.what.starts_with("warning: "));
+        let names_backend = warning.map(|warning| warning.what.contains("memory-2 is full"));
+        assert_eq!(names_backend, is_full.then_some(true), "{features:?}");
+    }
+    assert!(!shows(&world, Code::WritesRefused).await);
+    world.put("before", &bytes(2, 100_000)).await.unwrap();
+
+    world.jobs.send_report().await;
+    let admin = Admin::Certified("ann".to_owned());
+    service.finalize_upgrade(&admin).await.unwrap();
+    assert!(shows(&world, Code::WritesRefused).await);
+    world.put("after", &bytes(3, 100_000)).await.unwrap_err();
+    drop(service);
+    world.shutdown().await;
 }
 
 #[tokio::test]

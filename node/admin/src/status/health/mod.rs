@@ -52,6 +52,8 @@ pub(crate) struct Findings<'a> {
     pub(super) has_plaintext: bool,
     /// Whether blobs would be unreadable even within every budget.
     pub(super) has_unreachable_blobs: bool,
+    /// The refusals of writes that finalizing the upgrade would add.
+    pub(super) refused_after_upgrade: Vec<String>,
 }
 
 /// The blobs that are unreadable only because these backends have spent their budgets.
@@ -107,6 +109,7 @@ impl<'a> Findings<'a> {
             fits: None,
             has_plaintext: false,
             has_unreachable_blobs: false,
+            refused_after_upgrade: Vec::new(),
         };
         let policy = service.backends.policy();
         let standard = policy.classes.defined.get(&StorageClass::Standard);
@@ -232,6 +235,7 @@ impl<'a> Findings<'a> {
             // An empty cluster is judged by its next write.
             let scope = WriteScope::of(&policy, None);
             let mut targets = self.write_targets()?;
+            targets.retain(|target| !target.backend.condition.refuses_writes);
             targets
                 .retain(|target| !target.is_over_budget && scope.backends.contains(&target.backend.row.name));
             let mut candidates = self.service.backends.candidates(self.view)?;

@@ -4,7 +4,8 @@ use node_common::findings::Code;
 use node_common::human::counted;
 use node_storage::replicas::{BackendView, KeptReplicas, StoragePolicy};
 use raft_machine::Fault;
-use raft_types::records::StorageClass;
+use raft_types::current::Feature;
+use raft_types::records::{BackendState, StorageClass};
 use raft_types::{BackendName, BucketName};
 
 use super::Findings;
@@ -83,9 +84,17 @@ impl Findings<'_> {
             .without(&self.failed_probes());
         let mut targets = Vec::new();
         for backend in backends.survey_rows(self.view, &facts.backends)? {
-            if backend.is_open() && holders.is_reachable(backend.id) && !backend.condition.refuses_writes {
+            let is_reported = nodes
+                .iter()
+                .any(|node| node.full_backends.contains(&backend.id.0));
+            let refuses_as_full = backend.condition.is_full || is_reported;
+            let refuses_otherwise = backend.condition.refuses_writes && !backend.condition.is_full;
+            if backend.is_open() && holders.is_reachable(backend.id) && !refuses_otherwise {
                 let mut backend = backend.with_reports(nodes.iter().copied());
                 let stranded = self.deduct_reservations(&mut backend)?;
+                if refuses_as_full {
+                    backend.quota = Some(backend.kept());
+                }
                 let average = backend.counters.stored_bytes / backend.counters.replicas.max(1);
                 let typical = average.clamp(1, LARGEST_TYPICAL_WRITE);
                 targets.push(WriteTarget {
@@ -101,14 +110,37 @@ impl Findings<'_> {
     }
 
     pub(super) fn writes(&mut self) -> Result<(), Fault> {
-        let policy = self.service.backends.policy();
         let targets = self.write_targets()?;
-        let general = verdict(&policy, &WriteScope::of(&policy, None), &targets);
+        let has_rule = self.facts.identity.feature_level.has(Feature::FullBackends);
+        let found = self.write_problems(&targets, has_rule);
+        if !has_rule {
+            let mut later = self.write_problems(&targets, true);
+            later.retain(|problem| found.iter().all(|known| known.what != problem.what));
+            self.refused_after_upgrade = later.into_iter().map(|problem| problem.what).collect();
+        }
+        for WriteProblem { code, bucket, what } in found {
+            match bucket {
+                Some(bucket) => self.add_about(code, &bucket, what),
+                None => self.add(code, what),
+            }
+        }
+        Ok(())
+    }
+
+    /// With `has_rule`, as at the level of [`Feature::FullBackends`].
+    fn write_problems(&self, targets: &[WriteTarget], has_rule: bool) -> Vec<WriteProblem> {
+        let policy = self.service.backends.policy();
+        let judge = |bucket: Option<&BucketName>| {
+            let scope = WriteScope::of(&policy, bucket);
+            let refusal = has_rule.then(|| self.refusal_for_space(&policy, &scope, targets));
+            refusal.flatten().or_else(|| verdict(&policy, &scope, targets))
+        };
+        let general = judge(None);
         let mut special: Vec<(Verdict, Vec<&str>)> = Vec::new();
         let with_own_class = policy.classes.bucket_defaults.keys();
         let others = with_own_class.filter(|name| !policy.buckets.contains_key(*name));
         for bucket in policy.buckets.keys().chain(others) {
-            let own = verdict(&policy, &WriteScope::of(&policy, Some(bucket)), &targets);
+            let own = judge(Some(bucket));
             let Some(own) = own.filter(|own| general.as_ref() != Some(own)) else {
                 continue;
             };
@@ -117,15 +149,63 @@ impl Findings<'_> {
                 None => special.push((own, vec![bucket.as_str()])),
             }
         }
+        let mut problems = Vec::new();
         if let Some(Verdict { code, effect }) = general {
-            self.add(code, format!("writes {effect}"));
+            problems.push(WriteProblem {
+                code,
+                bucket: None,
+                what: format!("writes {effect}"),
+            });
         }
         for (Verdict { code, effect }, buckets) in special {
-            let what = format!("writes to bucket {} {effect}", listed(buckets.iter().copied()));
-            self.add_about(code, buckets[0], what);
+            problems.push(WriteProblem {
+                code,
+                bucket: Some(buckets[0].to_owned()),
+                what: format!("writes to bucket {} {effect}", listed(buckets.iter().copied())),
+            });
         }
-        Ok(())
+        problems
     }
+
+    /// `None` unless full backends leave too few with space. Those that are down or over budget count as having it.
+    fn refusal_for_space(
+        &self,
+        policy: &StoragePolicy,
+        scope: &WriteScope,
+        targets: &[WriteTarget],
+    ) -> Option<Verdict> {
+        let rows = self.facts.backends.iter().map(|(_, row)| row);
+        let allowed = rows
+            .filter(|row| row.state == BackendState::Active && !row.cordoned)
+            .filter(|row| scope.backends.contains(&row.name))
+            .count();
+        let needed = policy.needed_with_space(scope.factor, allowed);
+        let full: Vec<_> = targets
+            .iter()
+            .filter(|target| target.is_full && !target.is_over_budget)
+            .filter(|target| scope.backends.contains(&target.backend.row.name))
+            .collect();
+        if needed < 2 || allowed.saturating_sub(full.len()) >= needed {
+            return None;
+        }
+        let names = listed(full.iter().map(|target| target.backend.row.name.as_str()));
+        let verb = if full.len() == 1 { "is" } else { "are" };
+        let stranded = explain_stranded(full.iter().map(|target| target.stranded).sum());
+        Some(Verdict {
+            code: Code::WritesRefused,
+            effect: format!(
+                "are refused, because they need space on {needed} backends, and {names} {verb} full; delete objects, \
+                 raise a quota with `holdfast admin backends set`, or add a backend{stranded}"
+            ),
+        })
+    }
+}
+
+struct WriteProblem {
+    code: Code,
+    /// The first of the buckets concerned. `None` for all buckets without overrides.
+    bucket: Option<String>,
+    what: String,
 }
 
 #[derive(PartialEq, Eq)]
