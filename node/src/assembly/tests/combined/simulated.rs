@@ -79,7 +79,15 @@ fn slow_extra_requests_keep_the_promises() {
 #[test]
 fn slow_history_gives_way_to_a_refused_replica() {
     let report = History::parse(seed_for_two_small_disks(), "fill_disk_between_reports").simulate();
-    assert!(report.reached.contains("replica refused between reports"));
+    assert!(report.reached.contains("action fill_disk_between_reports"));
+}
+
+#[test]
+fn slow_a_full_backend_halves_no_replicas() {
+    for seed in [seed_for_two_small_disks(), seed_for_providers()] {
+        let report = History::parse(seed, "write_beside_full_backends").simulate();
+        assert!(report.reached.contains("full backend named"), "{seed}");
+    }
 }
 
 #[test]

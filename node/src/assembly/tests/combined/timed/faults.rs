@@ -95,15 +95,20 @@ pub(super) fn sound_stores(world: &World) -> Vec<usize> {
     (0..timed.stores.len()).filter(is_sound).collect()
 }
 
-/// The precondition of promise 4: a quorum, and a backend that could hold all data that cannot be reclaimed.
+/// The precondition of promise 4: a quorum, a sound backend that could hold all data that cannot be reclaimed, and
+/// space for every replica. A provider that denies writes without naming its cap counts as down, not as full.
 pub(super) fn can_write(world: &World) -> bool {
     let timed = &world.timed;
     // The churned keys, a large object and its successor, backups, and a margin.
     let needed = timed.oracle.lasting_bytes + 6 * MIB;
+    let has_space = |index: &usize| {
+        let store = &timed.stores[*index];
+        let is_filled = timed.faults.contains(&Fault::Backend(*index, Impairment::Full));
+        store.capacity >= needed && (!is_filled || store.provider.is_some())
+    };
     sound_nodes(world).len() > timed.shape.nodes / 2
-        && sound_stores(world)
-            .iter()
-            .any(|store| timed.stores[*store].capacity >= needed)
+        && sound_stores(world).iter().any(has_space)
+        && (0..timed.stores.len()).filter(has_space).count() >= timed.shape.factor()
 }
 
 /// Restarts the nodes that have exited, as systemd does. Each exit needs a cause.

@@ -2,13 +2,17 @@
 
 use super::super::sim;
 use super::super::world::{DAY, World};
-use super::faults::{Fault, Impairment, await_delayed_requests, can_write, end_faults, inject, sound_stores};
+use super::faults::{
+    Fault, Impairment, await_calm, await_delayed_requests, can_write, end_faults, inject, sound_stores,
+};
 use super::promises::{budgeted_egress, read_everything, survivable};
-use super::requests::{PATIENCE, admin, fail, read, retry, write, write_small};
+use super::requests::{Pending, admin, any_node, fail, read, retry, write, write_small};
 use super::tasks::new_bucket;
 use super::time::{mark, pass, timestamp};
 use super::worlds::{BULK, EGRESS_BUDGET, SCRATCH};
 use super::{MIB, SECOND, disks};
+
+const HALVED: &str = "a full backend halves the replicas of a write";
 
 fn write_large(world: &mut World, target: &str) {
     let body = node_storage::testing::bytes(world.rng.u64(..), MIB as usize);
@@ -54,8 +58,8 @@ pub(super) fn flood(world: &mut World) -> Option<()> {
     Some(())
 }
 
-/// Another program fills one of two disks between their reports, so a write ends with one replica. Unprotected history
-/// must give way to the second replica within minutes.
+/// Another program fills one of two disks between their reports, so a write finds it full only when it sends the
+/// bytes. Unprotected history must give way to the second replica before the write is acknowledged.
 pub(super) fn fill_disk_between_reports(world: &mut World) -> Option<()> {
     let shape = world.timed.shape;
     (shape.is_tight && shape.disks == 2 && shape.providers == 0).then_some(())?;
@@ -69,19 +73,75 @@ pub(super) fn fill_disk_between_reports(world: &mut World) -> Option<()> {
     disks::fill_to_reserve(&folder);
     let before = world.timed.stores[0].contents(world);
     write_large(world, &target);
-    let is_new = |replica: &_| !before.contains(replica);
-    let has_new_replica = |world: &World| world.timed.stores[0].contents(world).iter().any(is_new);
-    if !has_new_replica(world) {
-        sim::reach("replica refused between reports");
-    }
-    if retry(world, PATIENCE, |world| has_new_replica(world).then_some(())).is_none() {
-        fail(world, 5, "history keeps a live object from its replica", &target);
+    let after = world.timed.stores[0].contents(world);
+    if after.iter().all(|replica| before.contains(replica)) {
+        fail(world, 1, HALVED, &target);
     }
 
     disks::remove_foreign_files(&folder);
     read_everything(world, 1);
     write(world, &target, &[], None);
     Some(())
+}
+
+/// Every backend but one is full. A write needs a second replica, and a refusal must name the cause.
+pub(super) fn write_beside_full_backends(world: &mut World) -> Option<()> {
+    const SIZE: usize = 100_000;
+    (world.timed.shape.factor() > 1).then_some(())?;
+    await_calm(world);
+    can_write(world).then_some(())?;
+    let node = any_node(world)?;
+    let mut full = Vec::from_iter(0..world.timed.stores.len());
+    full.remove(world.rng.usize(..full.len()));
+    name_caps(world, true);
+    for store in &full {
+        inject(world, Fault::Backend(*store, Impairment::Full));
+    }
+    let held = |world: &World| {
+        let contents = full
+            .iter()
+            .flat_map(|store| world.timed.stores[*store].contents(world));
+        Vec::from_iter(contents.filter(|(_, size)| *size >= SIZE as u64))
+    };
+
+    // More refusals than open a circuit breaker.
+    let target = format!("/{SCRATCH}/beside-full");
+    for _ in 0..8 {
+        let body = node_storage::testing::bytes(world.rng.u64(..), SIZE);
+        let before = held(world);
+        world.timed.oracle.begin_write(&target, Some(&body[..]));
+        let put = Pending::begin(world, node, &format!("PUT {target}"), &[], &body);
+        let Some(response) = put.finish(world) else {
+            continue;
+        };
+        if response.status == 200 {
+            world.timed.oracle.acknowledge(&target);
+            if held(world).iter().all(|replica| before.contains(replica)) {
+                fail(world, 1, HALVED, &target);
+            }
+        } else if response.status == 507 {
+            let message = String::from_utf8_lossy(&response.body);
+            if !message.contains("full, and a write needs space on 2 backends") {
+                fail(world, 2, "a refusal does not name the full backends", &message);
+            }
+            sim::reach("full backend named");
+        }
+    }
+    name_caps(world, false);
+    end_faults(world);
+    write(world, &target, &[], None);
+    Some(())
+}
+
+fn name_caps(world: &World, names_cap: bool) {
+    for provider in world
+        .timed
+        .stores
+        .iter()
+        .filter_map(|store| store.provider.as_ref())
+    {
+        provider.account.lock().names_cap = names_cap;
+    }
 }
 
 /// Reads a month's egress budget from an object that also has a replica without a budget.

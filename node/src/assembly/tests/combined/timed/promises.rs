@@ -3,7 +3,8 @@
 //! 1. Nothing acknowledged, locked, snapshotted or protected is lost, and nothing private becomes readable.
 //! 2. Status is true: the cluster survives the failures that it names.
 //! 3. A command that exits with 0 has done what it said.
-//! 4. With a quorum and a backend with free or reclaimable space, a retrying client's writes succeed.
+//! 4. With a quorum, a backend that is up, and free or reclaimable space for every replica, a retrying client's writes
+//!    succeed.
 //! 5. After the faults, the cluster returns to full redundancy and a clean status, and goes quiet.
 
 use raft_machine::invariants::World as Rows;

@@ -44,6 +44,8 @@ pub(super) struct Account {
     pub(super) objects: BTreeMap<String, Bytes>,
     /// Uploads are refused while this much is stored, as in a free tier.
     pub(super) cap: Option<u64>,
+    /// Whether that refusal names its cause. Otherwise it looks like a missing permission.
+    pub(super) names_cap: bool,
     /// The status and code of every response.
     pub(super) refusal: Option<(u16, &'static str)>,
     pub(super) delay: Duration,
@@ -182,7 +184,14 @@ impl Account {
 
     fn put(&mut self, key: &str, head: &Parts, mut body: Bytes) -> Reply {
         if self.cap.is_some_and(|cap| self.used() >= cap) {
-            return error(403, "AccessDenied");
+            return error(
+                403,
+                if self.names_cap {
+                    "QuotaExceeded"
+                } else {
+                    "AccessDenied"
+                },
+            );
         }
         if header(head, "if-none-match").is_some() && self.objects.contains_key(key) {
             return error(412, "PreconditionFailed");
