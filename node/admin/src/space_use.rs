@@ -16,7 +16,7 @@ pub(crate) const FREE_UPLOADS: &str =
 pub(crate) const FREE_GARBAGE: &str =
     "see `holdfast admin backends garbage`, and start a pass with `holdfast admin jobs run collect`";
 /// After a later backup, a rebuild that starts from it takes these replicas for failed writes.
-pub(crate) const FREE_KEPT_REPLICAS: &str = "if the cluster was rolled back, recover its later writes with `holdfast \
+pub(crate) const FREE_KEPT_REPLICAS: &str = "if the cluster was rolled back, stop it and recover its later writes with `holdfast \
     rebuild --no-backup`, and otherwise delete them with `holdfast admin jobs run sweep`";
 
 /// The logical bytes of all buckets. A backend's counters do not tell these kinds apart.

@@ -13,6 +13,7 @@ use node_recovery::rebuild::{
     Choices, Forks, Progress, RebuildError, Rebuilt, Summary, Unencrypted, later_writes, offline,
 };
 use node_recovery::revocations::{LaterStates, carry_marks, lost_without_backup};
+use node_storage::replicas::KeptReplicas;
 use raft_machine::{Fault, queries};
 use raft_types::named_key::KeyName;
 use raft_types::records::FindingKind;
@@ -43,7 +44,8 @@ pub(super) struct RebuildArgs {
     /// automatic backups. All other later changes are kept.
     #[arg(long, value_name = "TIME", conflicts_with = "backup")]
     until: Option<jiff::Timestamp>,
-    /// Do not use the automatic backups, for example because the cluster secret is lost.
+    /// Do not use the automatic backups, for example because the cluster secret is lost. If status notes kept replicas,
+    /// this starts from the node's metadata and adds their writes, also those that had failed.
     #[arg(long, conflicts_with_all = ["backup", "until"])]
     no_backup: bool,
     /// Recover encrypted buckets that a restore left out, by using the bucket keys of this earlier incarnation instead
@@ -111,17 +113,21 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     if let Some(earlier) = &earlier {
         destination.check_cluster(earlier.state.identity().0)?;
     }
+    let may_lack_writes = |own: &Fetched| -> Result<bool, RebuildError> {
+        Ok(has_kept_replicas(own, arguments.no_backup)?
+            || runtime.block_on(lacks_other_history(&config, own))?)
+    };
     let mut own = match (destination.old.take(), &earlier) {
         // A rebuild that is not accepted may be repeated with other options.
         (Some(old), Some(earlier)) if is_unaccepted(&old) => runtime.block_on(last_replaced(local, earlier)),
         (Some(old), None) if is_unaccepted(&old) => match runtime.block_on(last_replaced(local, &old)) {
-            Some(replaced) if runtime.block_on(lacks_other_history(&config, &replaced))? => Some(replaced),
+            Some(replaced) if may_lack_writes(&replaced)? => Some(replaced),
             _ => None,
         },
         (old, _) => old,
     };
     if let Some(own) = own.as_ref().filter(|_| earlier.is_none())
-        && !runtime.block_on(lacks_other_history(&config, own))?
+        && !may_lack_writes(own)?
     {
         let error = raft::Error::NotEmpty {
             path: local.data_dir.clone(),
@@ -130,6 +136,10 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
             format!("{error}; move its metadata aside or, to undo deletions, pass --until").into(),
         ));
     }
+    let adopts_kept = match &own {
+        Some(own) if own.conflict.is_none() => has_kept_replicas(own, arguments.no_backup)?,
+        _ => false,
+    };
     let is_split = own.as_ref().is_some_and(Fetched::is_split);
     let is_automatic =
         named.is_none() && !is_split && !arguments.no_backup && (local.backup.enabled || earlier.is_some());
@@ -145,7 +155,7 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     }
     let mut backups = automatic.map_or_else(Vec::new, Fetched::into_histories);
     let newest = choose_base(own, &mut backups).map_err(RebuildError::from)?;
-    if newest.as_ref().is_some_and(|newest| newest.conflict.is_some()) {
+    if adopts_kept || newest.as_ref().is_some_and(|newest| newest.conflict.is_some()) {
         // Its time is that of the last start, and says nothing about the changes that it lacks.
         print_line("based on      this node's metadata")?;
     } else if let Some(newest) = &newest {
@@ -173,7 +183,7 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     let mut forks = later.forks().map_err(RebuildError::from)?;
     if let Some(newest) = newest
         .as_ref()
-        .filter(|newest| newest.has_forked_backups || newest.is_split())
+        .filter(|newest| adopts_kept || newest.has_forked_backups || newest.is_split())
     {
         forks.add(newest.position().0);
     }
@@ -225,6 +235,12 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
     }
     super::recover::print_purge_reminder();
     finish(destination, local, &incarnation).map(|()| print_next_step())
+}
+
+/// With `--no-backup`, the replicas that sweeps have kept count as the writes of another history, although nothing
+/// proves one.
+fn has_kept_replicas(own: &Fetched, no_backup: bool) -> Result<bool, RebuildError> {
+    Ok(no_backup && KeptReplicas::in_cluster(&own.state.view())?.replicas > 0)
 }
 
 /// Whether the node has found another history on the backends, or the automatic backups show one.
