@@ -26,6 +26,9 @@ pub struct Inventory {
     pub repairs: usize,
     /// Epochs that are not yet swept twice.
     pub epochs: usize,
+    /// Finished replicas without a row that sweeps have counted. Earlier versions do not report it.
+    #[serde(default)]
+    pub kept: usize,
     /// Incidents that nobody has dismissed.
     pub incidents: usize,
     /// Invariants of the state that do not hold.

@@ -474,6 +474,15 @@ impl Node {
         self.audit.discharge();
     }
 
+    /// Requests a sweep if the scheduled ones have kept replicas. A file that they have not counted stays an orphan.
+    pub async fn delete_kept_replicas(&self) {
+        let inventory = self.hooks.inventory().await;
+        if inventory.is_ok_and(|inventory| inventory.kept > 0) {
+            // The caller polls, and so repeats a refused request.
+            let _ = self.admin(&["jobs", "run", "sweep"]).await;
+        }
+    }
+
     /// Lets the test end without an audit of this node's backends since its last start, and says why.
     pub fn waive_audit(&self, reason: &str) {
         eprintln!("no audit: {reason}");
@@ -498,6 +507,7 @@ let metric = |name: &str| sum_series(&text, name).ok_or(format!("no metric {name
             if garbage == 0.0 && files.len() as f64 == replicas && size as f64 == bytes {
                 return Ok(());
             }
+            self.delete_kept_replicas().await;
             Err(format!(
                 "{} files with {size} bytes lie there; the state counts {replicas} replicas with {bytes} bytes \
                  and {garbage} attempts to delete",

@@ -145,6 +145,10 @@ impl Rig {
                     "garbage {garbage}, releases {releases}, repairs {repairs}, epochs {epochs}"
                 ));
             }
+            if inventory.kept > 0 {
+                self.cluster.node(self.witness).delete_kept_replicas().await;
+                return Err(format!("{} replicas are kept", inventory.kept));
+            }
             inventory.audit(&self.providers.folders())
         })
         .await;

@@ -8,6 +8,7 @@ use std::error::Error;
 use std::path::Path;
 
 use node_storage::metadata::Metadata;
+use node_storage::replicas::KeptReplicas;
 use raft::View;
 use raft_machine::invariants::{self, World};
 use raft_machine::queries;
@@ -79,6 +80,7 @@ fn take(view: &View) -> Result<Value, Failure> {
         "releases": rows.release.len(),
         "repairs": rows.work.len(),
         "epochs": rows.epochs.len(),
+        "kept": KeptReplicas::in_cluster(view)?.replicas,
         "incidents": rows.incidents.len(),
         "violations": violations.collect::<Vec<_>>(),
     }))

@@ -68,13 +68,14 @@ async fn pause_survives_failover_and_outage_blocks_one_backend() {
             .all(|session| session["sealed"] == false)
     })
     .await;
-    for store in [&disk, &bucket] {
-        assert_eq!(
-            backend::attempts(store.folder()).len(),
-            2,
-            "swept, and not collected"
-        );
-    }
+    let stored = || [&disk, &bucket].map(|store| backend::attempts(store.folder()).len());
+    assert_eq!(stored(), [3, 3], "a scheduled sweep keeps finished replicas");
+    let requested = admin(&cluster, 0, "jobs run sweep").expect(0);
+    assert!(
+        requested.words.contains("permanently deletes 1 replica"),
+        "{requested:?}"
+    );
+    until_answer(&cluster, 0, "jobs", |_| stored() == [2, 2]).await;
     let shown = admin(&cluster, 0, "garbage").expect(0).out;
     assert!(shown.contains("collect: paused"), "{shown}");
 

@@ -15,6 +15,7 @@ mod history;
 mod incidents;
 mod inventory;
 mod jobs;
+mod kept_replicas;
 mod providers;
 mod questions;
 mod reach;

@@ -11,6 +11,7 @@ use raft_types::{AttemptAddress, PhysicalKey};
 
 use super::world::TestBackend;
 use super::{World, until};
+use crate::replicas::{KeptReplicas, ReplicaCount};
 
 /// Turns after which nothing may be left to do.
 const TURNS: usize = 50;
@@ -66,6 +67,10 @@ impl World {
             let rows = self.rows();
             let is_idle = rows.garbage.is_empty() && rows.release.is_empty() && rows.epochs.is_empty();
             if is_idle {
+                // Only if the sweeps have counted something, so that this hides no leak.
+                if self.kept_replicas().replicas > 0 {
+                    self.jobs.sweep_ended().await;
+                }
                 return;
             }
         }
@@ -74,6 +79,18 @@ impl World {
             "the jobs come to no end: garbage {:?}, release {:?}, epochs {:?}",
             rows.garbage, rows.release, rows.epochs
         );
+    }
+
+    /// The replicas without a row that sweeps have counted.
+    pub fn kept_replicas(&self) -> ReplicaCount {
+        KeptReplicas::in_cluster(&self.metadata.local()).unwrap()
+    }
+
+    /// Asserts that the sweeps have kept so many replicas, and deletes them as an operator would.
+    pub async fn delete_kept(&self, replicas: u64) {
+        assert_eq!(self.kept_replicas().replicas, replicas);
+        self.jobs.sweep_ended().await;
+        assert_eq!(self.kept_replicas(), ReplicaCount::default());
     }
 
     /// All rows.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use cluster_tests_kit::replica;
 use node_crypto::Crc64Nvme;
+use node_storage::replicas::KeptReplicas;
 use raft_machine::history;
 use raft_machine::invariants::{World as Rows, violations};
 use raft_types::BlobId;
@@ -38,6 +39,11 @@ pub(super) fn check_when_quiet(world: &mut World) {
 fn check_stored_data(world: &mut World) {
     wait_a_month(world);
     wait_a_month(world);
+    if has_kept_replicas(world) {
+        world.admin("jobs run sweep");
+        world.settle();
+        assert!(!has_kept_replicas(world));
+    }
     world.check();
     check_invariants(world);
     let rows = Rows::read(&world.node().view()).unwrap();
@@ -69,6 +75,11 @@ fn check_stored_data(world: &mut World) {
     expected.sort();
     stored.sort();
     assert_eq!(stored, expected);
+}
+
+/// An audit requests a sweep only then, so a replica that no sweep has counted still shows as a leak.
+pub(super) fn has_kept_replicas(world: &World) -> bool {
+    KeptReplicas::in_cluster(&world.node().view()).unwrap().replicas > 0
 }
 
 pub(super) fn check_invariants(world: &World) {

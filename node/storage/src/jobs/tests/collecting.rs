@@ -85,6 +85,7 @@ async fn what_a_backend_only_claims_to_have_deleted_is_found_by_the_sweep() {
     world.epochs.rotate();
     world.jobs.advance().await.unwrap();
     world.jobs.sweep().await;
+    world.delete_kept(1).await;
     assert_eq!(world.attempts_on(0).len(), 1);
     assert!(world.get("kept").await.unwrap() == bytes(9, 50));
     world.quiet().await;

@@ -42,6 +42,7 @@ async fn fenced_session_fails_uploads_until_renewed() {
         assert!(world.get("k").await.unwrap() == body);
         world.jobs.advance().await.unwrap();
         world.jobs.sweep().await;
+        world.jobs.sweep_ended().await;
         assert_eq!(world.attempts_on(0).len(), 2);
         world.finish().await;
     }

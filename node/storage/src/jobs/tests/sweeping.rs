@@ -4,12 +4,15 @@ use bytes::Bytes;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_backend::{ErrorKind, Operation};
 use raft_types::commands::JobChange;
+use raft_types::current::Outcome;
 use raft_types::ids::Incarnation;
 use raft_types::records::SweepPass;
-use raft_types::{Attempt, BlobId, ClusterId, EpochId, IncarnationCounter, PhysicalKey};
+use raft_types::{Attempt, BlobId, ClusterId, EpochId, IncarnationCounter, PhysicalKey, Refusal};
 
 use crate::jobs::{JobId, JobTimes, Jobs};
-use crate::testing::{Options, World, bytes, until};
+use crate::replicas::KeptReplicas;
+use crate::replicas::markers::Conflict;
+use crate::testing::{Fate, Options, World, bytes, until};
 
 /// A world with an object in a sealed epoch that was not swept yet.
 async fn sealed() -> (World, EpochId) {
@@ -42,6 +45,15 @@ fn plant(world: &World, key: &str) {
     world.backends[0]
         .memory
         .plant(key, Bytes::from_static(b"planted"));
+}
+
+/// Scheduled sweeps delete these, unlike finished replicas.
+fn plant_unfinished(world: &World, key: &str) {
+    world.backends[0].memory.plant_unfinished(key, 7);
+}
+
+fn unfinished(world: &World) -> usize {
+    world.backends[0].memory.unfinished()
 }
 
 #[tokio::test]
@@ -91,6 +103,7 @@ async fn a_sweep_deletes_what_no_row_refers_to_and_nothing_else() {
     }
     let referenced = world.attempts_on(0).len();
     world.jobs.sweep().await;
+    world.delete_kept(1).await;
     let left = world.backends[0].memory.keys();
     for key in &kept {
         assert!(left.contains(key), "{key} was deleted");
@@ -144,7 +157,9 @@ async fn only_a_sealed_epoch_is_swept() {
     assert!(world.attempts_on(0).contains(&unknown));
     ticket.settle();
     world.jobs.advance().await.unwrap();
+    assert_eq!(world.kept_replicas().replicas, 0);
     world.jobs.sweep().await;
+    world.delete_kept(1).await;
     assert!(!world.attempts_on(0).contains(&unknown));
     world.finish().await;
 }
@@ -157,9 +172,9 @@ async fn an_epoch_is_not_swept_before_its_time() {
         second_sweep_after: std::time::Duration::from_secs(60 * 60),
         ..Options::default().times
     });
-    plant(&world, &late);
+    plant_unfinished(&world, &late);
     world.jobs.sweep().await;
-    assert!(world.attempts_on(0).contains(&late));
+    assert_eq!(unfinished(&world), 1);
     let passes: Vec<_> = world.rows().epochs[&raft_types::keys::EpochKey { epoch }]
         .sweeps
         .iter()
@@ -168,7 +183,7 @@ async fn an_epoch_is_not_swept_before_its_time() {
     assert_eq!(passes, [SweepPass::First]);
     world.jobs.set_times(Options::default().times);
     world.jobs.sweep().await;
-    assert!(!world.attempts_on(0).contains(&late));
+    assert_eq!(unfinished(&world), 0);
     assert!(world.rows().epochs.is_empty(), "it is forgotten");
     world.finish().await;
 }
@@ -183,8 +198,10 @@ async fn a_backend_that_is_short_of_space_is_swept_early_once() {
     let leftover = physical(&world, epoch, 9).to_string();
     for is_kept in [false, true] {
         plant(&world, &leftover);
+        plant_unfinished(&world, &leftover);
         world.jobs.sweep().await;
-        assert_eq!(world.attempts_on(0).contains(&leftover), is_kept);
+        assert_eq!(unfinished(&world), usize::from(is_kept));
+        assert!(world.attempts_on(0).contains(&leftover));
     }
     world.jobs.set_times(Options::default().times);
     world.finish().await;
@@ -203,8 +220,8 @@ async fn a_sweep_that_fails_is_not_recorded_and_goes_as_far_as_it_can() {
             physical(&world, epoch, 8).to_string(),
             physical(&world, epoch, 9).to_string(),
         );
-        plant(&world, &first);
-        plant(&world, &second);
+        plant_unfinished(&world, &first);
+        plant_unfinished(&world, &second);
         let rule = Rule {
             operation: Some(operation),
             key: KeyFilter::Contains(if operation == Operation::Delete {
@@ -219,12 +236,11 @@ async fn a_sweep_that_fails_is_not_recorded_and_goes_as_far_as_it_can() {
         world.jobs.sweep().await;
         assert!(world.backends[0].script.fired(rule) > 0);
         assert!(awaits_sweep(&world, epoch), "{fault:?}");
-        let is_left = world.attempts_on(0).contains(&second);
+        let is_left = world.incomplete().await.iter().any(|key| key.contains(&second));
         assert_eq!(is_left, operation == Operation::List, "{fault:?}");
         world.backends[0].script.end(rule);
         world.jobs.sweep().await;
-        let left = world.attempts_on(0);
-        assert!(!left.contains(&first) && !left.contains(&second));
+        assert_eq!(unfinished(&world), 0);
         world.finish().await;
     }
 }
@@ -254,6 +270,9 @@ async fn undeletable_key_blocks_no_other_page_or_epoch() {
     };
     let rule = world.backends[0].script.add(rule);
     world.jobs.sweep().await;
+    assert_eq!(world.kept_replicas().replicas, 2_101);
+    world.jobs.sweep_ended().await;
+    assert_eq!(world.kept_replicas().replicas, 1);
     let left = world.attempts_on(0);
     // Two that are live, one in garbage, and the one that is stuck.
     assert_eq!(left.len(), 4, "{left:?}");
@@ -282,8 +301,11 @@ async fn a_backend_that_fails_holds_up_the_sweeps_of_no_other() {
         Fault::FailBefore(|| ErrorKind::Unavailable),
     );
     world.jobs.sweep().await;
-    assert!(world.attempts_on(0).contains(&unreferenced));
-    assert!(!world.attempts_on(1).contains(&unreferenced));
+    let counted = |index: usize| {
+        let kept = KeptReplicas::read(&world.metadata.local(), world.backends[index].id);
+        kept.unwrap().total().replicas
+    };
+    assert_eq!([0, 1].map(counted), [0, 1]);
     world.finish().await;
 }
 
@@ -291,10 +313,10 @@ async fn a_backend_that_fails_holds_up_the_sweeps_of_no_other() {
 async fn a_sweep_that_the_end_of_the_node_cuts_off_is_not_recorded() {
     let (world, epoch) = sealed().await;
     let unreferenced = physical(&world, epoch, 9).to_string();
-    plant(&world, &unreferenced);
+    plant_unfinished(&world, &unreferenced);
     world.jobs.stop();
     world.jobs.sweep().await;
-    assert!(world.attempts_on(0).contains(&unreferenced));
+    assert_eq!(unfinished(&world), 1);
     assert!(awaits_sweep(&world, epoch));
     world.jobs.go_on();
     world.finish().await;
@@ -321,18 +343,18 @@ async fn forward_clock_jump_does_not_block_second_sweep() {
     world.jobs.sweep().await;
     // Arrives after the first sweep.
     let late = physical(&world, epoch, 9).to_string();
-    plant(&world, &late);
+    plant_unfinished(&world, &late);
     world.jobs.sweep().await;
-    assert!(world.attempts_on(0).contains(&late), "the second one waits");
+    assert_eq!(unfinished(&world), 1, "the second one waits");
     world.jobs.set_times(JobTimes {
         second_sweep_after: std::time::Duration::from_millis(1),
         ..Options::default().times
     });
     crate::testing::until("the second sweep", || async {
         world.jobs.sweep().await;
-        match world.attempts_on(0).contains(&late) {
-            false => Ok(()),
-            true => Err("it is still there".to_owned()),
+        match unfinished(&world) {
+            0 => Ok(()),
+            _ => Err("it is still there".to_owned()),
         }
     })
     .await;
@@ -371,5 +393,57 @@ async fn manual_sweep_covers_forgotten_epochs_not_open_ones() {
     jobs.stop().await;
     assert!(world.backends[0].memory.lose(&under_way));
     assert!(world.get("kept").await.unwrap() == bytes(1, 500));
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn kept_replicas_are_counted_once_and_outlive_their_epoch() {
+    let (world, epoch) = sealed().await;
+    let unknown = physical(&world, epoch, 9).to_string();
+    plant(&world, &unknown);
+    world.jobs.sweep_pass().await;
+    world.wire.next("RecordSweep", Fate::NotTaken);
+    for is_known in [true, false] {
+        world.jobs.sweep_pass().await;
+        assert_eq!(awaits_sweep(&world, epoch), is_known);
+        assert_eq!(world.kept_replicas().bytes, 7);
+    }
+    assert!(world.attempts_on(0).contains(&unknown));
+
+    world.put("later", &bytes(3, 500)).await.unwrap();
+    plant(&world, &physical(&world, EpochId(epoch.0 + 1), 9).to_string());
+    world.epochs.rotate();
+    world.jobs.advance().await.unwrap();
+    world.jobs.sweep().await;
+    world.delete_kept(2).await;
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_second_replica_of_a_known_blob_is_kept() {
+    let (world, epoch) = sealed().await;
+    let moved = PhysicalKey {
+        blob: world.blobs_of("kept")[0],
+        ..physical(&world, epoch, 9)
+    };
+    plant(&world, &moved.to_string());
+    world.jobs.sweep().await;
+    assert!(world.attempts_on(0).contains(&moved.to_string()));
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_write_that_a_restart_cuts_off_is_no_conflict() {
+    let world = World::new().await;
+    world.put("before", &bytes(1, 10)).await.unwrap();
+    let unknown = Fate::Answered(Outcome::Refused(Refusal::Settled));
+    world.wire.next("CommitObject", unknown);
+    world.put("k", &bytes(2, 5_000)).await.unwrap_err();
+    // Fences the open session, as a restart does.
+    world.jobs.renew_session().await.unwrap();
+    world.jobs.sweep_pass().await;
+    assert_eq!(world.kept_replicas().replicas, 1, "the first pass counts it");
+    world.jobs.sweep_pass().await;
+    assert_eq!(Conflict::read(&world.metadata.local()).unwrap(), None);
     world.finish().await;
 }

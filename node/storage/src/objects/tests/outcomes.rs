@@ -120,6 +120,7 @@ async fn the_bytes_of_a_commit_whose_outcome_stays_unknown_are_the_sweeps() {
     world.find_sealed().await;
     world.jobs.renew_session().await.unwrap();
     world.jobs.sweep().await;
+    world.delete_kept(1).await;
     assert_eq!(world.attempts_on(0).len(), 1);
     assert!(world.get("before").await.unwrap() == bytes(1, 10));
     world.finish().await;
@@ -151,7 +152,7 @@ async fn failure_to_open_epoch_fails_put_before_storing() {
 }
 
 #[tokio::test]
-async fn second_sweep_deletes_a_late_backend_put() {
+async fn second_sweep_counts_a_late_backend_put() {
     for size in [3_000, 700_000] {
         let mut world = World::new().await;
         world.put("before", &bytes(1, 10)).await.unwrap();
@@ -174,6 +175,7 @@ async fn second_sweep_deletes_a_late_backend_put() {
         script.release().await;
         assert_eq!(world.attempts_on(0).len(), 2, "it has arrived");
         world.jobs.sweep().await;
+        world.delete_kept(1).await;
         assert_eq!(world.attempts_on(0).len(), 1);
         assert_eq!(world.rows().epochs.len(), 0);
         world.finish().await;

@@ -183,6 +183,34 @@ async fn fenced_session_reservation_returns_after_second_sweep() {
 }
 
 #[tokio::test]
+async fn kept_replicas_take_the_place_of_their_reservation() {
+    const KEPT: u64 = 300;
+    let world = limited(Options::default(), &[QUOTA]).await;
+    world.put("key", &bytes(1, 1_000)).await.unwrap();
+    let (used, held) = used_and_reserved(&world);
+    let stored: raft_types::PhysicalKey = world.attempts_on(0).first().unwrap().parse().unwrap();
+    let unknown = raft_types::PhysicalKey {
+        blob: raft_types::BlobId([9; 16]),
+        ..stored
+    };
+    world.backends[0]
+        .memory
+        .plant(&unknown.to_string(), bytes(2, KEPT as usize));
+    world.seal_session().await;
+    world.find_sealed().await;
+    world.jobs.renew_session().await.unwrap();
+
+    world.jobs.sweep_pass().await;
+    assert_eq!(world.kept_replicas().bytes, KEPT);
+    assert_room_is(&world, QUOTA - used - held).await;
+    world.jobs.sweep_pass().await;
+    assert_room_is(&world, QUOTA - used - KEPT).await;
+    world.delete_kept(1).await;
+    assert_room_is(&world, QUOTA - used).await;
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn quota_change_applies_from_the_next_write() {
     let world = World::new().await;
     world.put("without", &bytes(1, 1_000)).await.unwrap();

@@ -123,6 +123,7 @@ async fn attempts_that_find_no_room_in_the_queue_are_left_to_the_sweep() {
     world.quiet().await;
     world.jobs.advance().await.unwrap();
     world.jobs.sweep().await;
+    world.delete_kept(1).await;
     assert_eq!(world.attempts_on(0).len(), 0);
     world.finish().await;
 }

@@ -115,6 +115,7 @@ async fn sweep() {
         let is_deceived = matches!(cell.row.fault, Fault::Lie | Fault::Omit { .. });
         for _ in 0..if is_deceived { 1 } else { TURNS } {
             cell.world.jobs.sweep().await;
+            cell.world.jobs.sweep_ended().await;
         }
         cell.end_fault(&[List, Delete]);
         assert_sound(cell, 2);

@@ -23,6 +23,7 @@ mod provider;
 mod providers_only;
 mod races;
 mod requests;
+mod short_rollbacks;
 mod site_clients;
 mod site_lag;
 mod site_oracle;

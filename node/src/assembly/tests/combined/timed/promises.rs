@@ -9,7 +9,7 @@
 
 use raft_machine::invariants::World as Rows;
 
-use super::super::audit::check_invariants;
+use super::super::audit::{check_invariants, has_kept_replicas};
 use super::super::world::{DAY, World};
 use super::super::{sim, standby};
 use super::faults::{Fault, Impairment, can_write, end_faults, inject, serving_nodes, sound_stores};
@@ -24,12 +24,13 @@ use super::worlds::{EGRESS_BUDGET, PLAIN, REQUEST_BUDGET, STRANGER};
 use super::{MIB, SECOND, races};
 
 /// The commands that an operator runs when status names them, and their further arguments.
-const REMEDIES: [(&str, &str); 5] = [
+const REMEDIES: [(&str, &str); 6] = [
     ("cluster confirm-time", "--yes"),
     ("jobs resume repair", ""),
     ("jobs run backup", ""),
     ("jobs run collect", ""),
     ("jobs run replicate-buckets", ""),
+    ("jobs run sweep", ""),
 ];
 const QUIET_SECONDS: u32 = 30;
 /// The log entries of an idle node in that time.
@@ -193,6 +194,10 @@ pub(super) fn check_recovery(world: &mut World) {
         run_remedies(world);
         pass(world, DAY);
         sim::sleep(SECOND * 3);
+        if has_kept_replicas(world) && admin(world, "jobs run sweep").is_ok() {
+            // Until the job's next turn.
+            sim::sleep(SECOND * 15);
+        }
         if day == 0 {
             // Every write with an unknown outcome has landed, so these sizes are final.
             races::read_all(world, 1);
