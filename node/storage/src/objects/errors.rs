@@ -32,6 +32,8 @@ pub(crate) struct SpaceRefusal {
     pub(super) suspects_provider_cap: bool,
     /// A protected window or a snapshot keeps deleted data.
     pub(super) has_protected_history: bool,
+    /// Sweeps have kept replicas without a row.
+    pub(super) has_kept_replicas: bool,
 }
 
 /// The limit that a write has reached.
@@ -75,6 +77,9 @@ impl From<SpaceRefusal> for Error {
         }
         if refusal.has_protected_history {
             message.push_str(PROTECTED_HISTORY_HINT);
+        }
+        if refusal.has_kept_replicas {
+            message.push_str(KEPT_REPLICAS_HINT);
         }
         limit_reached(&message)
     }
@@ -158,6 +163,8 @@ const PROVIDER_CAP_HINT: &str =
 /// Does not name the bucket, which may be another tenant's.
 const PROTECTED_HISTORY_HINT: &str =
     " Protected history or snapshots keep deleted data; `holdfast admin status` names them.";
+const KEPT_REPLICAS_HINT: &str =
+    " Replicas that no metadata refers to take up space; `holdfast admin status` says how to free it.";
 
 /// 507 with the cause in its message.
 pub(super) fn limit_reached(message: &str) -> Error {
@@ -198,6 +205,7 @@ fn space_refusal(error: &dyn std::error::Error, cause: SpaceCause) -> SpaceRefus
         full: None,
         suspects_provider_cap: false,
         has_protected_history: false,
+        has_kept_replicas: false,
     }
 }
 

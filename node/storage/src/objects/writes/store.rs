@@ -32,7 +32,7 @@ use super::buffered::BufferedBody;
 use super::lent::lend;
 use super::put::WriteTarget;
 use super::wait_for_space::MissingHeadroom;
-use crate::objects::errors::{WriteRefusal, available_backends_full, freeing_space, place_failed};
+use crate::objects::errors::{WriteRefusal, available_backends_full, freeing_space};
 use crate::objects::gateway::Gateway;
 use crate::replicas::{WriteRoute, WrittenBody};
 
@@ -106,7 +106,7 @@ impl ClientWrite<'_> {
         fence: Option<u64>,
     ) -> Result<Stored, WriteRefusal> {
         // Check the route, and note what it lacks before the writer consumes it.
-        route.check().map_err(place_failed)?;
+        self.space().check(&route)?;
         let headroom = MissingHeadroom::of(&route, self.of.bucket);
         if let Some(pinned) = self.pinned {
             route = route.pinned_to(pinned);
@@ -119,7 +119,7 @@ impl ClientWrite<'_> {
             Err(WriteRefusal::Other(Error::Unavailable { .. })) if is_last_resort => {
                 return Err(available_backends_full().into());
             }
-            outcome => outcome?,
+            outcome => outcome.map_err(|refusal| self.space().name_kept_replicas(refusal))?,
         };
 
         // On nearly full backends, have the leader free space for the next writes. A refusal takes precedence over the

@@ -65,7 +65,7 @@ use crate::objects::errors::{
     SpaceCause, SpaceRefusal, WriteRefusal, freeing_space, place_failed, state_fault,
 };
 use crate::objects::gateway::Gateway;
-use crate::replicas::{SpaceWaiter, WriteRoute, WrittenBody};
+use crate::replicas::{KeptReplicas, SpaceWaiter, WriteRoute, WrittenBody};
 
 /// Longer than garbage must age on a full backend, and shorter than the usual client timeout of a minute.
 const LONGEST_WAIT: Duration = Duration::from_secs(45);
@@ -252,8 +252,25 @@ impl WantedSpace<'_> {
         if draft.check().is_err() && self.gateway.parts.backends.demands.are_served() {
             return Box::pin(self.route(None)).await;
         }
-        draft.check().map_err(place_failed)?;
+        self.check(&draft)?;
         Ok(draft)
+    }
+
+    pub(super) fn check(&self, route: &WriteRoute) -> Result<(), WriteRefusal> {
+        route
+            .check()
+            .map_err(|error| self.name_kept_replicas(place_failed(error)))
+    }
+
+    /// Adds a hint to a refusal for lack of space on the backends if sweeps have kept replicas, which no wait frees.
+    pub(super) fn name_kept_replicas(&self, mut refusal: WriteRefusal) -> WriteRefusal {
+        if let WriteRefusal::NoSpace(refusal) = &mut refusal
+            && refusal.cause != SpaceCause::MetadataFull
+        {
+            let kept = KeptReplicas::in_cluster(&self.gateway.parts.metadata.local());
+            refusal.has_kept_replicas = kept.is_ok_and(|kept| kept.bytes > 0);
+        }
+        refusal
     }
 
     /// Demands the space, waits for it, and returns a checked route.
@@ -267,7 +284,7 @@ impl WantedSpace<'_> {
             sleep(PLANNED_WITHIN).await;
         }
         let route = self.wait(&waiter, deadline).await?;
-        route.check().map_err(place_failed)?;
+        self.check(&route)?;
         Ok(route)
     }
 

@@ -205,6 +205,8 @@ async fn kept_replicas_take_the_place_of_their_reservation() {
     assert_room_is(&world, QUOTA - used - held).await;
     world.jobs.sweep_pass().await;
     assert_room_is(&world, QUOTA - used - KEPT).await;
+    let refused = world.put("large", &bytes(3, (QUOTA - used) as usize)).await;
+    assert!(hit_limit(&refused, "no metadata refers to"), "{refused:?}");
     world.delete_kept(1).await;
     assert_room_is(&world, QUOTA - used).await;
     world.finish().await;
