@@ -111,7 +111,7 @@ impl Cluster {
         }
     }
 
-    /// Removes the default `history` section from the nodes' files. Call it before the first start.
+    /// Removes the short history window from the nodes' files, which turns history off. Call it before the first start.
     pub fn disable_history(&self) {
         for node in &self.nodes {
             node.configure(&format!("history: {HISTORY}\n"), "");
@@ -531,7 +531,10 @@ fn init_settings(count: usize, extra: &str) -> String {
         ("routing_strategy:", "spread"),
         ("integrity:", "{enabled: true, scrubber_period: 720h}"),
         ("history:", HISTORY),
-        ("backup:", "{enabled: true, copies: 3, log_interval: 1s}"),
+        (
+            "backup:",
+            "{enabled: true, copies: 3, log_interval: 1s, restore_window: 0s}",
+        ),
         ("backend_circuit_breaker:", "{open_timeout: 200ms}"),
     ] {
         if !extra.lines().any(|line| line.starts_with(key)) {

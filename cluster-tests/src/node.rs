@@ -37,6 +37,11 @@ const DIGEST_LINE: &str = "computed state digest";
 /// Names the binary to test instead of the one that was built beside the tests.
 pub const BINARY: &str = "HOLDFAST_BINARY";
 
+/// Turns off what keeps deleted data or sends requests by itself, so that the audit ends and tests can count. It is a
+/// YAML merge, so a section that a test adds replaces the one here.
+pub const UNPROTECTED: &str =
+    "<<: {history: {window: off}, backup: {enabled: off}, integrity: {enabled: off}}\n";
+
 /// Stands before the lines that a test adds to the configuration.
 const EXTRA: &str = "# added by the test\n";
 
@@ -111,6 +116,7 @@ impl Node {
              backends:\n  - name: disk\n    type: fs\n    path: {backend}\n\
              garbage:\n{NO_COLD_START_WAIT}  min_age: 0s\n  interval: 20ms\n\
              sessions:\n  second_sweep_after: 1ms\n\
+             {UNPROTECTED}\
              users:\n  - access_key_id: {ACCESS_KEY}\n    secret_access_key: {SECRET_KEY}\n    allowed_buckets: [\"*\"]\n\
              {EXTRA}{extra}",
             data = data_dir.display(),
@@ -341,6 +347,11 @@ impl Node {
         let yaml = fs::read_to_string(&path).expect("the configuration");
         assert_eq!(yaml.matches(from).count(), 1, "{from:?} in\n{yaml}");
         write_private(&path, yaml.replace(from, to).as_bytes());
+    }
+
+    /// Removes `history` from [`UNPROTECTED`]. A cluster below feature level 7 refuses that section.
+    pub fn leave_history_unset(&self) {
+        self.configure("history: {window: off}, ", "");
     }
 
     /// The id of its process.

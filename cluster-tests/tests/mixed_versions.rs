@@ -180,6 +180,8 @@ async fn node_disks_pack_only_after_finalizing() {
 async fn upgrade(test: &str, mut cluster: Cluster, already_packs: bool) -> Trial {
     let earlier = earlier_binary();
     for node in 0..cluster.size() {
+        // Finalizing then turns history on under load.
+        cluster.node(node).leave_history_unset();
         cluster.node_mut(node).use_binary(Some(earlier.clone()));
     }
     cluster.run_all().await;

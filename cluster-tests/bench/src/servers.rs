@@ -147,6 +147,7 @@ impl Holdfast {
             "server:\n  listen_addr: \"{address}\"\n  shutdown_delay: 0s\n\
              data_dir: {data}\n\
              logging:\n  level: warn\n\
+             <<: {{history: {{window: off}}, backup: {{enabled: off}}, integrity: {{enabled: off}}}}\n\
              encryption:\n  enabled: true\n  master_key_file: {key}\n\
              {storage}\
              users:\n  - access_key_id: {ACCESS_KEY}\n    secret_access_key: {SECRET_KEY}\n    allowed_buckets: [\"*\"]\n\

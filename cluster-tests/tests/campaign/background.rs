@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 pub(crate) const SETTINGS: &str = "\
 replication: {factor: 2, worker_interval: 1s}
 backend_circuit_breaker: {open_timeout: 200ms}
-backup: {enabled: true, log_interval: 1s, interval: 20s}
+backup: {enabled: true, log_interval: 1s, interval: 20s, restore_window: 0s}
 lifecycle: {interval: 500ms, day_length: 1s, rules: [{prefix: background/expiring/, expiration_days: 2}]}
 routing_strategy: pack
 rebalance: {enabled: true, strategy: spread, interval: 500ms, threshold: 0.01}

@@ -11,8 +11,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use cluster_tests::admin::admin_at;
+use cluster_tests::machine::PATIENCE;
+use cluster_tests::node::UNPROTECTED;
 use cluster_tests::tools::succeed;
-use cluster_tests::{Client, Node, NodeConfig, Rng, say};
+use cluster_tests::{Client, Node, NodeConfig, Rng, say, wait};
 use http::Method;
 use sha2::{Digest, Sha256};
 
@@ -39,6 +41,38 @@ async fn data_directories_of_earlier_releases_open_intact() {
         open_golden(archive).await;
     }
     say(&format!("{} golden directories opened", archives.len()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn finalizing_turns_protection_on_without_a_restart() {
+    let mut node = unpack(&folder().join("2026-12.tar.gz"));
+    node.configure(UNPROTECTED, "");
+    node.run();
+    node.ready().await;
+    node.waive_audit("the restore window keeps the garbage");
+    let before = admin_at(node.data_dir(), &["status"]).out;
+    assert!(
+        before.contains("history off; scrub off; metadata backups off"),
+        "{before}"
+    );
+
+    let words = admin_at(node.data_dir(), &["upgrade", "finalize"])
+        .expect(0)
+        .words;
+    for key in [
+        "history.window",
+        "backup.enabled",
+        "backup.restore_window",
+        "integrity.enabled",
+    ] {
+        assert!(words.contains(key), "{words}");
+    }
+    wait::until("history, scrubbing and a backup", PATIENCE, || async {
+        let status = admin_at(node.data_dir(), &["status"]).out;
+        let is_on = status.contains("history 1 d; scrub on; last metadata backup");
+        is_on.then_some(()).ok_or(status)
+    })
+    .await;
 }
 
 fn folder() -> PathBuf {
@@ -84,8 +118,8 @@ async fn write_golden(archive: &Path) {
     );
 }
 
-async fn open_golden(archive: &Path) {
-    let mut node = Node::prepare(&NodeConfig::default());
+fn unpack(archive: &Path) -> Node {
+    let node = Node::prepare(&NodeConfig::default());
     for part in PARTS {
         let path = node.folder().join(part);
         // The harness has made some of them.
@@ -98,6 +132,12 @@ async fn open_golden(archive: &Path) {
             .arg("-C")
             .arg(node.folder()),
     );
+    node
+}
+
+async fn open_golden(archive: &Path) {
+    let mut node = unpack(archive);
+    node.leave_history_unset();
     node.run();
     node.ready().await;
     assert_raised_by_hand_alone(&mut node).await;

@@ -180,6 +180,7 @@ async fn check_release(version: &str, source: Source) {
     assert_eq!(held.contains("lifecycle"), is_restored, "{held}");
     admin(&fixture.node, "upgrade finalize").await;
     fixture.node.kill();
+    fixture.keep_unset_windows_off();
     fixture.start().await;
     let node = &fixture.node;
     // The expiry clock in an archive lags by the age of the release.
@@ -261,6 +262,28 @@ impl Fixture {
             Source::BackupFile => self.restore(Some("manual.backup")),
             Source::AutomaticBackups => self.restore(None),
         }
+    }
+
+    /// After finalizing, unset windows keep deleted data for a day, and the audit waits for its deletion.
+    fn keep_unset_windows_off(&self) {
+        let path = self.node.folder().join("holdfast.yaml");
+        let text = fs::read_to_string(&path).expect("the configuration");
+        let edited = match serde_json::from_str::<Value>(&text) {
+            Ok(mut config) => {
+                for (section, key) in [("history", "window"), ("backup", "restore_window")] {
+                    if config[section][key].is_null() {
+                        config[section][key] = "0s".into();
+                    }
+                }
+                config.to_string()
+            }
+            // Only the file of release 0.2.0 is not JSON.
+            Err(_) => text.replace(
+                "backup: {",
+                "history: {window: 0s}\nbackup: {restore_window: 0s, ",
+            ),
+        };
+        fs::write(&path, edited).expect("the configuration");
     }
 
     fn restore(&self, file: Option<&str>) {

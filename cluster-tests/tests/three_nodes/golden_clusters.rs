@@ -164,6 +164,7 @@ async fn open_golden(archive: &Path) {
     for node in 0..NODES {
         let data = shared.join(cluster.name(node));
         fs::rename(data, cluster.node(node).data_dir()).expect("a data directory");
+        cluster.node(node).leave_history_unset();
     }
     cluster.run_all().await;
     for node in 0..NODES {

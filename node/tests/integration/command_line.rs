@@ -10,10 +10,9 @@ const WHOLE: &str = "\
 backends: [{name: disk, type: fs, path: /usr}]
 users: [{access_key: someone, secret_key: canary-of-the-tests, allowed_buckets: ['*']}]
 ";
-/// What `config check` says about a file without protection.
-const NOTE: &str = "holdfast: note: protection that is off: encryption (set encryption.enabled and a master key), \
-    history (set history.window), scrub (set integrity.enabled), \
-    metadata backups (set backup.enabled and backup.restore_window on every node)\n";
+/// What `config check` says about a minimal file.
+const NOTE: &str =
+    "holdfast: note: protection that is off: encryption (set encryption.enabled and a master key)\n";
 
 #[test]
 fn version_and_a_good_configuration_go_to_standard_output() {
@@ -192,5 +191,22 @@ fn undecided_encryption_refuses_only_a_new_cluster() {
         running.signal("TERM");
         let (_, _, log) = running.end();
         assert_eq!(log.contains("encryption.enabled: is not set"), warns, "{log}");
+    }
+}
+
+#[test]
+fn hazards_fail_the_check_and_the_first_start() {
+    let rule = "lifecycle: {rules: [{prefix: logs, expiration_days: 1}]}\ndata_dir:";
+    // The leftover SQLite path keeps the default data directory inside the test's folder.
+    let database = "database:\n  driver: postgres\n  host: 127.0.0.1\n  path:";
+    for (keys, key) in [(rule, "lifecycle.rules[0].prefix"), (database, "data_dir")] {
+        let folder = TempDir::new().unwrap();
+        let path = file(&folder, &served(&folder).replace("data_dir:", keys));
+        let (code, out, words) = output(&["config", "check", &path]);
+        assert!(code != Some(0) && out.is_empty(), "{words}");
+        assert!(words.contains(&format!("holdfast: {key}: ")), "{words}");
+        let (code, _, log) = Running::spawn(&mut holdfast(&["serve", "--config", &path])).end();
+        assert_eq!(code, Some(5), "{log}");
+        assert!(log.contains(&format!("no cluster was created: {key}")), "{log}");
     }
 }

@@ -131,15 +131,23 @@ fn the_unit_reloads_with_only_a_shell() {
 }
 
 #[test]
-fn postgres_without_data_dir_is_a_status_problem() {
+fn postgres_without_data_dir_is_refused_at_a_reload_and_reported_after_a_start() {
     let folder = TempDir::new().unwrap();
     // The leftover SQLite path keeps the default data directory inside the test's folder.
-    let yaml = served(&folder).replace(
-        "data_dir:",
-        "database:\n  driver: postgres\n  host: 127.0.0.1\n  path:",
-    );
-    let path = file(&folder, &yaml);
+    let sqlite = served(&folder).replace("data_dir:", "database:\n  path:");
+    let postgres = sqlite.replace("database:", "database:\n  driver: postgres\n  host: 127.0.0.1");
     let manager = Manager::in_folder(&folder);
+    let mut founder = manager.serve(&folder, &file(&folder, &sqlite), &[]);
+    manager.until("READY=1");
+    let path = file(&folder, &postgres);
+    founder.signal("HUP");
+    manager.until("READY=1");
+    let (_, status, errors) = output(&["admin", "--config", &path, "status"]);
+    assert!(status.contains("its last reload was refused"), "{status}{errors}");
+    founder.signal("TERM");
+    founder.end();
+
+    manager.catch_up();
     let _running = manager.serve(&folder, &path, &[]);
     manager.until("READY=1");
     let (_, status, errors) = output(&["admin", "--config", &path, "status"]);

@@ -209,6 +209,16 @@ async fn under_replication_follows_the_factor() {
 }
 
 #[tokio::test]
+async fn a_lifecycle_prefix_without_a_slash_is_a_problem() {
+    let world = World::new().await;
+    for (prefix, is_reported) in [("logs", true), ("logs/", false)] {
+        world.change_policy(|policy| policy.automation.rules = vec![(prefix.to_owned(), 1)]);
+        assert_eq!(shows(&world, Code::LifecyclePrefixOpen).await, is_reported);
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn notes_follow_the_settings() {
     let world = World::new().await;
     assert!(shows(&world, Code::ProtectionOff).await);

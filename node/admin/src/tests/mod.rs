@@ -48,7 +48,10 @@ use crate::{AdminService, Administrator};
 pub(crate) fn admin_service(world: &World) -> AdminService {
     let secret = bytes(1, 32);
     let secret = Arc::new(ClusterSecret::new(secret.as_ref().try_into().unwrap()).unwrap());
-    let file = node_config::Loader::new().text("test", "backends: [{name: memory, type: memory}]");
+    let file = node_config::Loader::new().text(
+        "test",
+        "backends: [{name: memory, type: memory}]\nbackup: {enabled: false}",
+    );
     let config = file.load().unwrap().config;
     AdminService {
         access: BackendAccess::new(&config).unwrap(),

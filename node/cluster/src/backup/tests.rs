@@ -288,6 +288,7 @@ fn eager_shipper(world: &World) -> shipper::Shipper {
     let mut node = file.load().unwrap().config.node;
     node.backup.log_interval = std::time::Duration::ZERO;
     node.backup.interval = std::time::Duration::ZERO;
+    node.backup.restore_window = std::time::Duration::ZERO;
     let backup = Backup::new(world.metadata.clone(), Arc::new(secret(1)));
     let markers = markers::MarkerKeeper::new(backup.clone(), Arc::clone(&world.attached), true);
     shipper::Shipper {

@@ -19,8 +19,8 @@ pub(crate) const INDENT: usize = 2;
 pub struct Effective {
     /// The values of the file and the defaults of the schema.
     pub(crate) tree: Section,
-    /// The section, key and value in effect of keys whose default is decided in code. They are shown where the file
-    /// does not give them, but not compared: below feature level 11, spelling one out is a change.
+    /// The section, key and value in effect of keys whose default is decided in code. They apply where the file
+    /// does not give them.
     pub(crate) implied: Vec<(&'static str, &'static str, Value)>,
 }
 
@@ -43,19 +43,34 @@ pub enum TakesEffect {
 }
 
 impl Effective {
+    /// The tree with the implied values.
+    fn with_implied(&self) -> Section {
+        let mut tree = self.tree.clone();
+        for (section, key, value) in &self.implied {
+            if let Some((Value::Section(section), _)) = tree.values.get_mut(section)
+                && !section.gives(key)
+            {
+                section.values.insert(*key, (value.clone(), Origin::Default));
+            }
+        }
+        tree
+    }
+
     /// The keys that differ in `newer`, in the order of the reference page.
     #[must_use]
     pub fn differences(&self, newer: &Self) -> Vec<Difference> {
         let mut found = Vec::new();
-        differences(&self.tree, &newer.tree, &mut found);
+        differences(&self.with_implied(), &newer.with_implied(), &mut found);
         found
     }
 
     /// The node keys that differ in `newer` and take effect only at the next start.
     #[must_use]
     pub fn node_keys_awaiting_restart(&self, newer: &Self) -> Vec<String> {
-        let waiting = self
-            .differences(newer)
+        // Without the implied values: below feature level 11, spelling one out is a change.
+        let mut found = Vec::new();
+        differences(&self.tree, &newer.tree, &mut found);
+        let waiting = found
             .into_iter()
             .filter(|difference| difference.takes_effect == TakesEffect::AtRestart);
         waiting
@@ -109,15 +124,7 @@ fn same(old: Option<&Value>, new: Option<&Value>) -> bool {
 impl fmt::Display for Effective {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = String::new();
-        let mut tree = self.tree.clone();
-        for (section, key, value) in &self.implied {
-            if let Some((Value::Section(section), _)) = tree.values.get_mut(section)
-                && !section.gives(key)
-            {
-                section.values.insert(*key, (value.clone(), Origin::Default));
-            }
-        }
-        write_section(&urls::redact_all(tree), 0, &mut text)?;
+        write_section(&urls::redact_all(self.with_implied()), 0, &mut text)?;
         f.write_str(&text)
     }
 }

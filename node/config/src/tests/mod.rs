@@ -11,6 +11,7 @@ mod oidc;
 mod peers;
 mod print;
 mod problems;
+mod protection;
 mod provider_options;
 mod redacted_urls;
 mod remotes;

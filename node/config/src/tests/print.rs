@@ -187,17 +187,7 @@ fn printed_config_round_trips_except_for_secrets() {
         .into_iter()
         .map(|difference| difference.path)
         .collect();
-    // Below feature level 11, spelling out the keys whose default is decided in code changes their meaning.
-    let implied = [
-        "history.window",
-        "integrity.enabled",
-        "integrity.scrubber_interval",
-        "integrity.scrubber_period",
-        "backup.enabled",
-        "backup.restore_window",
-    ];
-    assert_eq!(changed[..2], ["buckets", "users"]);
-    assert_eq!(changed[2..], implied);
+    assert_eq!(changed, ["buckets", "users"]);
     assert_eq!(second.effective.to_string().len(), PRINTED.len());
 }
 

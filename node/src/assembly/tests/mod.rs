@@ -5,6 +5,7 @@ mod attaching;
 #[cfg(debug_assertions)]
 mod combined;
 mod credentials;
+mod default_protection;
 mod gauges;
 mod rotated_keys;
 mod settings;

@@ -404,16 +404,17 @@ mod tests {
     }
 
     #[test]
-    fn only_a_new_demo_gets_history_backups_and_scrubbing() {
+    fn only_a_new_demo_spells_out_history_backups_and_scrubbing() {
         let folder = tempfile::tempdir().unwrap();
         fs::create_dir_all(folder.path().join("old/node-1")).unwrap();
         for (name, expected) in [("new", true), ("new", true), ("old", false)] {
             let demo = Demo::prepare(&args(&folder.path().join(name))).unwrap();
             let config = demo.loader(1).load().unwrap().config;
+            let cluster = config.cluster.without_default_protection();
             let protections = [
-                !config.cluster.history_window.is_zero(),
-                config.node.backup.enabled,
-                config.cluster.maintenance.scrub.interval.is_some(),
+                !cluster.history_window.is_zero(),
+                config.node.backup.without_default_protection().enabled,
+                cluster.maintenance.scrub.interval.is_some(),
             ];
             assert_eq!(protections, [expected; 3], "{name}");
         }

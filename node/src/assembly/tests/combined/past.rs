@@ -17,8 +17,9 @@ use super::world::World;
 pub(super) const PAST: u64 = 1 << 32;
 
 impl World {
+    /// Whether history was ever on. A later change turns it off with `0s`.
     pub(super) fn has_past(&self) -> bool {
-        self.config["history"].is_object()
+        self.config["history"]["window"] != "off"
     }
 
     pub(super) fn bucket_id(&self, bucket: &str) -> BucketId {

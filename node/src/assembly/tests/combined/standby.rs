@@ -72,6 +72,9 @@ impl Standby {
             "garbage": {"min_age": "0s"},
             "background": {"share": 1},
             "disk_reserve": "1MiB",
+            "backup": {"enabled": false},
+            "history": {"window": "off"},
+            "integrity": {"enabled": false},
             "targets": targets_at(&home),
         });
         let file = world.path("standby-config");

@@ -135,7 +135,9 @@ impl World {
             "garbage": {"min_age": "0s"},
             "background": {"share": 1},
             "disk_reserve": "1MiB",
-            "backup": {"enabled": true},
+            "backup": {"enabled": true, "restore_window": "0s"},
+            "history": {"window": "off"},
+            "integrity": {"enabled": false},
         });
         if seed & TIMED == 0 {
             // Stepped worlds do not run the task that ends the wait.
