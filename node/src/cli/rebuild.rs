@@ -15,6 +15,7 @@ use node_recovery::rebuild::{
 use node_recovery::revocations::{LaterStates, carry_marks, lost_without_backup};
 use node_storage::replicas::KeptReplicas;
 use raft_machine::{Fault, queries};
+use raft_types::current::Feature;
 use raft_types::named_key::KeyName;
 use raft_types::records::FindingKind;
 use raft_types::{BackendName, BlobId, BucketName, InvalidName, NodeName, PrincipalName};
@@ -24,6 +25,10 @@ use super::recover::{
 };
 use super::{CommandError, print_line};
 use crate::assembly::Restore;
+
+/// Below feature level 11, an unset `backup.enabled` means off, so the backups may be of any age.
+const LEFTOVER_BACKUPS: &str = "the automatic backups are not used: they are from below feature level 11, where this \
+    file turns backups off. To use them, set `backup.enabled: true`";
 
 const OTHER_HISTORY: &str = "the backends hold writes from before a rollback, or from a copy, and the later PUT of \
     each key has won. `holdfast admin backups rebuild list superseded` and `list skipped` name the PUTs that are left \
@@ -36,8 +41,8 @@ pub(super) struct RebuildArgs {
     /// backends have. That is moved aside.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Newest backup written by `holdfast admin backups create`. Only replicas that are not in it are read. With
-    /// `backup.enabled`, defaults to the automatic backups on the backends.
+    /// Newest backup written by `holdfast admin backups create`. Only replicas that are not in it are read.
+    /// Defaults to the automatic backups on the backends, unless `backup.enabled` is off.
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
     /// Bring back the deleted objects and buckets that existed at this time, such as 2027-01-31T14:00:00Z, from the
@@ -141,13 +146,23 @@ pub(super) fn rebuild(arguments: RebuildArgs) -> Result<(), CommandError> {
         _ => false,
     };
     let is_split = own.as_ref().is_some_and(Fetched::is_split);
-    let is_automatic =
+    let mut is_automatic =
         named.is_none() && !is_split && !arguments.no_backup && (local.backup.enabled || earlier.is_some());
-    let automatic = if is_automatic {
+    let mut automatic = if is_automatic {
         automatic_backup(&config, None)?
     } else {
         None
     };
+    if let Some(backup) = automatic
+        .as_ref()
+        .filter(|_| earlier.is_none() && local.backup.is_enabled_by_default)
+        && !queries::has_feature(&backup.state.view(), Feature::DefaultProtection)
+            .map_err(RebuildError::from)?
+    {
+        warn(LEFTOVER_BACKUPS.to_owned());
+        is_automatic = false;
+        automatic = None;
+    }
 
     let mut later = LaterStates::default();
     if named.is_some() {

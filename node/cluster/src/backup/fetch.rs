@@ -141,7 +141,8 @@ pub fn temporary_folder() -> Result<TempDir, Error> {
 fn cluster_secret(local: &NodeConfig) -> Result<ClusterSecret, String> {
     secret::of_earlier_incarnation(local).map_err(|error| {
         format!(
-            "the backups need the cluster secret at {}: {error}",
+            "the backups need the cluster secret at {}: {error}. Copy it from another node or a recovery kit; if it is \
+             lost, run `holdfast rebuild --no-backup`",
             secret::place(local).display()
         )
     })
