@@ -42,6 +42,7 @@ impl MarkerKeeper {
             if let Some(last_index) = state.diverged_index.take()
                 && is_explained
             {
+                state.earlier_discarded_until = state.discarded_until();
                 state.discarded = Some(DiscardedHistory {
                     first_index: state.diverged_from,
                     last_index,

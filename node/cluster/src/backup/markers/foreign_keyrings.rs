@@ -69,9 +69,8 @@ impl MarkerKeeper {
     }
 }
 
-/// The keyring of a discarded history stays on the backends until the keys change again.
+/// The keyring of a discarded history stays on the backends until this history writes one with a higher revision.
 fn is_known(tables: &impl ReadTables, revision: u64) -> Result<bool, Fault> {
-    let discarded = ConflictState::read(tables)?.discarded;
     Ok(revision <= queries::revision(tables, Table::Keys)?
-        || discarded.is_some_and(|history| revision <= history.last_index))
+        || ConflictState::read(tables)?.may_be_discarded(revision))
 }

@@ -199,6 +199,9 @@ pub struct ConflictState {
     /// The first log index that the diverged member is not known to share.
     #[prost(uint64, tag = "4")]
     pub diverged_from: u64,
+    /// The highest last index of the histories that were discarded before `discarded`.
+    #[prost(uint64, tag = "5")]
+    pub earlier_discarded_until: u64,
 }
 
 impl ConflictState {
@@ -217,6 +220,17 @@ impl ConflictState {
     pub fn unexplained(&self) -> Option<&Conflict> {
         let conflict = self.conflict.as_ref();
         conflict.filter(|conflict| Some(conflict.evidence.index) > self.diverged_index)
+    }
+
+    /// Whether a discarded history has reached this log index, so that a keyring or a footer that names it proves nothing.
+    pub fn may_be_discarded(&self, index: u64) -> bool {
+        index <= self.discarded_until()
+    }
+
+    /// The highest last index of any discarded history, or 0.
+    pub fn discarded_until(&self) -> u64 {
+        let latest = self.discarded.map_or(0, |history| history.last_index);
+        latest.max(self.earlier_discarded_until)
     }
 
     /// Whether a starting node must stay out of service.
@@ -293,6 +307,7 @@ mod tests {
                 first_index: 5,
             }),
             diverged_from: 4,
+            earlier_discarded_until: 0,
         };
         assert_eq!(
             value.encode_to_vec(),
@@ -322,6 +337,19 @@ mod tests {
             assert_eq!(commands(copies), ["holdfast recover --yes --accept-loss"]);
             assert_eq!(commands(rollback), ["holdfast rebuild"]);
         }
+    }
+
+    #[test]
+    fn a_shorter_discarded_history_does_not_hide_an_earlier_one() {
+        let state = ConflictState {
+            discarded: Some(DiscardedHistory {
+                last_index: 5,
+                ..DiscardedHistory::default()
+            }),
+            earlier_discarded_until: 9,
+            ..ConflictState::default()
+        };
+        assert_eq!([9, 10].map(|index| state.may_be_discarded(index)), [true, false]);
     }
 
     #[test]
