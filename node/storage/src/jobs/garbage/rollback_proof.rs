@@ -15,7 +15,8 @@
 
 use std::cmp::Reverse;
 
-use node_backend::{BackendKey, ByteRange, GetOptions};
+use bytes::Bytes;
+use node_backend::{BackendKey, ByteRange, Class, GetOptions};
 use node_crypto::footer::{Footer, FooterFacts, MAX_FOOTER_LEN, Trailer};
 use node_crypto::frame::Protection;
 use node_crypto::shard::{SHARD_TRAILER_LEN, ShardTrailer};
@@ -78,12 +79,11 @@ impl Shared {
             return Ok(false);
         };
         for replica in &latest.0 {
-            let Some(footer) = self.read_footer(attached, replica).await else {
+            let Some(footer) = self.read_footer(attached, replica).await? else {
                 continue;
             };
             let index = footer.facts().order.read_index;
-            let discarded = ConflictState::read(&self.metadata.local())?.discarded;
-            let is_discarded = discarded.is_some_and(|history| index <= history.last_index);
+            let is_discarded = ConflictState::read(&self.metadata.local())?.may_be_discarded(index);
             if is_discarded || !proves_rollback(footer.facts(), self.incarnation.counter, fence) {
                 continue;
             }
@@ -98,20 +98,32 @@ impl Shared {
         Ok(false)
     }
 
-    /// `None` if it cannot be read or authenticated. The replica is kept in any case, so that holds up no sweep.
-    async fn read_footer(&self, attached: &AttachedBackend, replica: &UnknownReplica) -> Option<Footer> {
+    /// A failure that may pass is an error, so that the sweep is repeated. Any other must not hold it up for good.
+    async fn read_footer(
+        &self,
+        attached: &AttachedBackend,
+        replica: &UnknownReplica,
+    ) -> Result<Option<Footer>, JobError> {
         let length = replica.size.min(TAIL);
-        let options = GetOptions::range(ByteRange::new(replica.size - length, length)?);
-        let key = BackendKey::attempt(&attached.prefix, &replica.key).ok()?;
+        let Some(range) = ByteRange::new(replica.size - length, length) else {
+            return Ok(None);
+        };
+        let key = BackendKey::attempt(&attached.prefix, &replica.key)?;
+        let options = GetOptions::range(range);
         let read = async { attached.backend.get(&key, options).await?.body.collect().await };
-        let mut tail = match read.await {
-            Ok(tail) => tail,
+        match read.await {
+            Ok(tail) => Ok(self.open_footer(replica, tail)),
+            Err(error) if error.class() == Class::Retry && !error.is_over_budget() => Err(error.into()),
             Err(error) => {
                 let error = &error as &dyn std::error::Error;
                 tracing::warn!(backend = %attached.backend.name(), error, "failed to read a kept replica's footer");
-                return None;
+                Ok(None)
             }
-        };
+        }
+    }
+
+    /// `None` if it is damaged, or this metadata lacks its key.
+    fn open_footer(&self, replica: &UnknownReplica, mut tail: Bytes) -> Option<Footer> {
         if ShardTrailer::parse(&tail).is_ok() {
             tail.truncate(tail.len() - SHARD_TRAILER_LEN);
         }

@@ -287,11 +287,10 @@ impl Shared {
         sweep: DeletingSweep,
         stopped: &watch::Receiver<bool>,
     ) -> Result<Swept, JobError> {
-        // A request soon after the start may have overtaken the first pass.
+        // The first pass may be still to come, or an earlier release may have recorded it without reading footers.
         let sealed = SealedEpochs::read(&self.metadata.local())?;
-        let mut uninspected: Vec<_> = sealed.outstanding(attached.id).collect();
-        uninspected.retain(|task| task.pass == SweepPass::First);
-        for task in &uninspected {
+        let outstanding: Vec<_> = sealed.outstanding(attached.id).collect();
+        for task in &outstanding {
             if let Swept::Stopped = self.inspect_if_interrupted(attached, task, stopped).await? {
                 return Ok(Swept::Stopped);
             }
@@ -311,7 +310,7 @@ impl Shared {
         Ok(Swept::Clean)
     }
 
-    /// The first pass of an epoch.
+    /// Counts what an interrupted epoch has left, and looks for a rollback. Deletes nothing.
     async fn inspect_if_interrupted(
         &self,
         attached: &AttachedBackend,

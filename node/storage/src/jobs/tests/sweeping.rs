@@ -441,6 +441,22 @@ async fn a_write_that_a_restart_cuts_off_is_no_conflict() {
     world.put("k", &bytes(2, 5_000)).await.unwrap_err();
     // Fences the open session, as a restart does.
     world.jobs.renew_session().await.unwrap();
+
+    // Nothing is recorded or deleted while the footer cannot be read.
+    let script = &world.backends[0].script;
+    let unavailable = Rule {
+        operation: Some(Operation::Get),
+        key: KeyFilter::Contains(world.identity.incarnation.to_string()),
+        when: When::Always,
+        fault: Fault::FailBefore(|| ErrorKind::Unavailable),
+    };
+    let rule = script.add(unavailable);
+    world.jobs.sweep_pass().await;
+    world.jobs.sweep_ended().await;
+    assert!(world.rows().epochs.values().all(|epoch| epoch.sweeps.is_empty()));
+    assert_eq!(world.attempts_on(0).len(), 2);
+    script.end(rule);
+
     world.jobs.sweep_pass().await;
     assert_eq!(world.kept_replicas().replicas, 1, "the first pass counts it");
     world.jobs.sweep_pass().await;
