@@ -58,7 +58,7 @@ services:
     volumes: ["node-3:/var/lib/holdfast", "objects:/srv/holdfast", "keys:/etc/holdfast/keys:ro"]
 
 configs:
-  # Set this to protected.yaml for a new cluster. The default keeps the settings of an existing one.
+  # A cluster that was created with protected.yaml must keep it.
   holdfast:
     file: ${HOLDFAST_COMPOSE_CONFIG:-holdfast.yaml}
 

@@ -1,4 +1,5 @@
-# The default configuration of all three nodes in compose.yaml. A new cluster should use protected.yaml instead.
+# The default configuration of all three nodes in compose.yaml. History, metadata backups and scrubbing are on from
+# feature level 11, as in every new cluster.
 node_name: ${NODE_NAME}
 
 # Metrics need no login, so they stay off the S3 port. compose.yaml does not publish this one.
@@ -22,7 +23,7 @@ backends:
     path: /srv/holdfast
     shared: true
 
-# How long deletes and overwrites can be undone. In an upgraded cluster, finalize the upgrade before you add this.
+# How long deletes and overwrites can be undone.
 # history:
 #   window: 24h
 

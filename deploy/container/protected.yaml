@@ -1,4 +1,5 @@
-# holdfast.yaml with history, metadata backups and scrubbing. Select it with HOLDFAST_COMPOSE_CONFIG=protected.yaml.
+# holdfast.yaml with history, metadata backups and scrubbing also below feature level 11.
+# Select it with HOLDFAST_COMPOSE_CONFIG=protected.yaml.
 node_name: ${NODE_NAME}
 
 # Metrics need no login, so they stay off the S3 port. compose.yaml does not publish this one.

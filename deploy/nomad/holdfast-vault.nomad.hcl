@@ -40,23 +40,23 @@ variable "metrics_address" {
   default     = "127.0.0.1:9300"
 }
 
-# Set the next three for a new cluster. They are empty by default, so that this job keeps the settings of an existing one.
-# After an upgrade, finalize it before you set them.
+# The next three are empty by default, so that this job keeps the settings of an existing cluster. Their values for
+# "if empty" apply from feature level 11, as in every new cluster; below it, these protections are off.
 variable "history_window" {
-  description = "How long deletes and overwrites can be undone, such as 24h. If empty, there is no history."
+  description = "How long deletes and overwrites can be undone, or 0s for no history. If empty, 24h."
   type        = string
   default     = ""
 }
 
 # With or without it, backups cost up to 86,400 PUTs and as many GETs in a busy month, and are read back daily.
 variable "restore_window" {
-  description = "How far back a metadata backup restores every object, such as 24h. If empty, five minutes."
+  description = "How far back a metadata backup restores every object. If empty, 24h."
   type        = string
   default     = ""
 }
 
 variable "scrubber_period" {
-  description = "Download and verify one chunk of every replica once in this time, such as 720h. If empty, never."
+  description = "Download and verify one chunk of every replica once in this time. If empty, 720h, with the default scrubber_mode."
   type        = string
   default     = ""
 }

@@ -50,15 +50,16 @@ variable "metrics_address" {
   default     = "127.0.0.1:9300"
 }
 
-# Both are empty by default, so that this job keeps the settings of an existing cluster.
+# Both are empty by default, so that this job keeps the settings of an existing cluster. Their values for "if empty"
+# apply from feature level 11, as in every new cluster; below it, there are no backups and no scrubbing.
 variable "restore_window" {
-  description = "How far back a metadata backup restores every object, such as 24h. If empty, there are no backups."
+  description = "How far back a metadata backup restores every object. If empty, 24h."
   type        = string
   default     = ""
 }
 
 variable "scrubber_period" {
-  description = "Verify every replica once in this time, such as 720h. If empty, never."
+  description = "Verify every replica once in this time. If empty, 720h."
   type        = string
   default     = ""
 }

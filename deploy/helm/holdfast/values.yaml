@@ -15,7 +15,7 @@ image:
 imagePullSecrets: []
 
 # Keys of the configuration file (docs/reference/configuration.md), merged over those that the chart sets. For a new cluster,
-# start from deploy/helm/cluster.yaml, which turns on history, backups and scrubbing.
+# start from deploy/helm/cluster.yaml. History, backups and scrubbing are on unless you turn them off.
 # `encryption` is not merged: give it `enabled: true`, and `vault` or `master_key_file: /etc/holdfast/keys/master.key`.
 settings: {}
 
