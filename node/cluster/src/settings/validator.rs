@@ -45,7 +45,8 @@ pub enum InvalidSettings {
     EncryptedFolder,
     /// Nodes of the earlier release could not read them.
     #[error(
-        "the settings need feature level {0} ({1}): upgrade every node, then run `holdfast admin cluster upgrade finalize`"
+        "the settings need feature level {0} ({1}): leave those keys out until you have upgraded every node and run \
+         `holdfast admin cluster upgrade finalize`"
     )]
     Level(FeatureLevel, &'static str),
     /// The backend is not shared: each node would see different storage.
