@@ -28,7 +28,13 @@ pub(crate) async fn announce(node: &AdminClient, sweep: Sweep<'_>) {
         Sweep::OfNode(name) => scope.node = Some(name.to_owned()),
         Sweep::OfIncarnation(incarnation) => scope.incarnation = Some(incarnation),
     }
-    for line in count(node, scope).await.iter().filter_map(announcement) {
+    // The other commands may still be refused or declined.
+    let verb = match sweep {
+        Sweep::Requested => "permanently deletes",
+        _ => "would permanently delete",
+    };
+    let counts = count(node, scope).await;
+    for line in counts.iter().filter_map(|kept| announcement(kept, verb)) {
         eprintln!("holdfast: {line}");
     }
 }
@@ -62,20 +68,27 @@ async fn count(node: &AdminClient, scope: SweepScope) -> Vec<KeptReplicaCount> {
     }
 }
 
-fn announcement(kept: &KeptReplicaCount) -> Option<String> {
+fn announcement(kept: &KeptReplicaCount, verb: &str) -> Option<String> {
     let backend = &kept.backend;
-    match (kept.replicas, kept.partial) {
-        (0, false) => None,
-        (0, true) => Some(format!(
-            "the sweep permanently deletes any replicas that no metadata refers to from backend {backend}; none are \
-             known, but it could not be listed in full"
-        )),
-        (_, partial) => Some(format!(
-            "the sweep permanently deletes {}{} that no metadata refers to from backend {backend}",
+    let mut line = match (kept.replicas, kept.partial) {
+        (0, false) => return None,
+        (0, true) => format!(
+            "the sweep {verb} any replicas that no metadata refers to from backend {backend}; none are known, but it \
+             could not be listed in full"
+        ),
+        (_, partial) => format!(
+            "the sweep {verb} {}{} that no metadata refers to from backend {backend}",
             if partial { "at least " } else { "" },
             amount(kept)
-        )),
+        ),
+    };
+    if kept.waits {
+        line.push_str(
+            ". It starts once the wait after the cold start is over; `holdfast admin jobs held --resume deletions` ends \
+             that wait",
+        );
     }
+    Some(line)
 }
 
 fn amount(kept: &KeptReplicaCount) -> String {
@@ -92,11 +105,22 @@ mod tests {
             let mut kept = KeptReplicaCount::default();
             kept.replicas = replicas;
             kept.partial = partial;
-            announcement(&kept)
+            announcement(&kept, "deletes")
         };
         assert_eq!(line(0, false), None);
         assert!(line(0, true).unwrap().contains("could not be listed in full"));
         assert!(line(2, false).unwrap().contains("deletes 2 replicas"));
         assert!(line(2, true).unwrap().contains("deletes at least 2 replicas"));
+    }
+
+    #[test]
+    fn a_sweep_that_waits_says_how_to_end_the_wait() {
+        let mut kept = KeptReplicaCount::default();
+        kept.replicas = 2;
+        for waits in [false, true] {
+            kept.waits = waits;
+            let line = announcement(&kept, "deletes").unwrap();
+            assert_eq!(line.contains("--resume deletions"), waits, "{line}");
+        }
     }
 }

@@ -11273,6 +11273,9 @@ pub struct KeptReplicaCount {
     /// Whether the backend was not listed in full, so that there may be more.
     #[prost(bool, tag = "4")]
     pub partial: bool,
+    /// Whether the sweep waits there, as deletions do after a cold start.
+    #[prost(bool, tag = "5")]
+    pub waits: bool,
 }
 /// Generated client implementations.
 pub mod safety_client {

@@ -4,6 +4,7 @@ use api_admin::port::{Admin, Error};
 use api_admin::proto::{HeldJob, HeldWork};
 use node_common::findings::{Code, Finding};
 use node_common::{audit, chain};
+use node_storage::replicas::KeptReplicas;
 use node_storage::replicas::markers::{Conflict, DeletionWait, MarkerError};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::{BackendId, BackendName};
@@ -51,6 +52,19 @@ impl AdminService {
             work.items = counters.garbage;
             work.bytes = counters.garbage_bytes;
             job.work.push(work);
+
+            // Only the leader knows whether a request for a sweep is waiting.
+            let kept = KeptReplicas::read(tables, id).map_err(fault)?.total();
+            if kept.replicas > 0 {
+                let mut work = HeldWork::default();
+                work.action = format!(
+                    "delete the replicas that no metadata refers to from {name}, if `jobs run sweep` or a removal has \
+                     requested that"
+                );
+                work.items = kept.replicas;
+                work.bytes = kept.bytes;
+                job.work.push(work);
+            }
         }
         Ok((!job.work.is_empty()).then_some(job))
     }

@@ -79,6 +79,8 @@ impl AdminService {
         count.replicas = found.replicas;
         count.bytes = found.bytes;
         count.partial = !is_complete;
+        let wait = self.backends.deletion_wait(&self.metadata.local());
+        count.waits = wait.map_err(fault)?.contains(backend);
         Ok(count)
     }
 }

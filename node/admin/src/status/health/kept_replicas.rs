@@ -11,6 +11,7 @@ use crate::space_use::FREE_KEPT_REPLICAS;
 impl Findings<'_> {
     pub(super) fn kept_replicas(&mut self) -> Result<(), Fault> {
         let facts = self.facts;
+        let wait = self.service.backends.deletion_wait(self.view)?;
         for (id, row) in facts
             .backends
             .iter()
@@ -20,9 +21,15 @@ impl Findings<'_> {
             if kept.replicas == 0 {
                 continue;
             }
+            let delay = if wait.contains(*id) {
+                ". That sweep waits with the other deletions after the cold start, which `holdfast admin jobs held \
+                 --resume deletions` ends"
+            } else {
+                ""
+            };
             let what = format!(
                 "backend {} keeps {} ({}) that no metadata refers to, from failed writes or from before a rollback; \
-                 {FREE_KEPT_REPLICAS}",
+                 {FREE_KEPT_REPLICAS}{delay}",
                 row.name,
                 counted(kept.replicas, "replica"),
                 bytes(kept.bytes)

@@ -69,6 +69,8 @@ struct SweepReport {
 pub(crate) struct SweepState {
     /// The epochs that this node has swept before their time, with the backend.
     early: Mutex<BTreeSet<(BackendId, EpochId)>>,
+    /// The backends on which a requested sweep waits after a cold start.
+    delayed: Mutex<BTreeSet<BackendId>>,
     locks: Mutex<BTreeMap<BackendId, Arc<AsyncMutex<()>>>>,
 }
 
@@ -173,6 +175,12 @@ impl Shared {
                 (outstanding - due.len()) as u64,
             );
         }
+        if self.sweeps.delayed.lock().contains(&attached.id) {
+            pass.hold(
+                format!("the requested sweep has not started: {HELD_AFTER_START}"),
+                0,
+            );
+        }
         // Only those count that succeed, so that epochs which cannot be swept do not starve later ones.
         let mut done = 0;
         for task in &due {
@@ -259,8 +267,10 @@ impl Shared {
     /// The sweep that an operator requests. Tried once, because each try lists the whole backend.
     pub(crate) async fn sweep_ended(&self, attached: &AttachedBackend, stopped: &watch::Receiver<bool>) {
         while self.delays_deletions(attached) && !*stopped.borrow() {
+            self.sweeps.delayed.lock().insert(attached.id);
             tokio::time::sleep(self.times.tick).await;
         }
+        self.sweeps.delayed.lock().remove(&attached.id);
         let _only_one = self.sweeps.lock(attached.id).await;
         let warn = |error: &(dyn std::error::Error + 'static)| {
             tracing::warn!(backend = %attached.backend.name(), error, "failed to sweep ended epochs; request the \
