@@ -177,6 +177,12 @@ pub(super) fn freeing_space() -> Error {
     Error::refused(ErrorCode::SlowDown, message)
 }
 
+pub(super) fn space_held() -> Error {
+    let message = "The storage is full of deleted data and history, and deletions wait after a cold start. Retry later, \
+                   or end the wait as `holdfast admin status` says.";
+    Error::refused(ErrorCode::SlowDown, message)
+}
+
 pub(super) fn available_backends_full() -> Error {
     let message = "Some backends are full, and the others are down or in too few machines or zones. Delete objects, add \
                    storage, or retry later.";

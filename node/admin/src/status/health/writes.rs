@@ -58,6 +58,8 @@ pub(super) struct WriteTarget {
     pub(super) backend: BackendView,
     pub(super) is_over_budget: bool,
     is_full: bool,
+    /// Whether its deletions wait after a cold start.
+    is_held: bool,
     /// The quota that stopped nodes have left reserved.
     stranded: u64,
     /// The bytes of the replicas without a row that sweeps have kept.
@@ -73,6 +75,16 @@ fn is_full(backend: &BackendView, write: u64) -> bool {
     in_quota.into_iter().chain(on_disk).any(|free| free < write)
 }
 
+/// A sentence to append to a refusal of writes. Empty unless deletions wait at one of the `full` backends.
+fn explain_held(full: &[&WriteTarget]) -> &'static str {
+    if full.iter().any(|target| target.is_held) {
+        ". Deletions wait after a cold start, and free no space; if this cluster is no copy, run `holdfast admin jobs held \
+         --resume deletions`"
+    } else {
+        ""
+    }
+}
+
 impl Findings<'_> {
     pub(super) fn write_targets(&self) -> Result<Vec<WriteTarget>, Fault> {
         let facts = self.facts;
@@ -82,6 +94,7 @@ impl Findings<'_> {
         let holders = Holders::of(self.service, &facts.backends, &facts.nodes, &facts.received)
             .without(&self.cut_off_disks())
             .without(&self.failed_probes());
+        let waiting = backends.deletion_wait(self.view)?;
         let mut targets = Vec::new();
         for backend in backends.survey_rows(self.view, &facts.backends)? {
             let is_reported = nodes
@@ -97,9 +110,12 @@ impl Findings<'_> {
                 }
                 let average = backend.counters.stored_bytes / backend.counters.replicas.max(1);
                 let typical = average.clamp(1, LARGEST_TYPICAL_WRITE);
+                let is_held = waiting.contains(backend.id);
+                let needs_deletions = backend.room().is_some_and(|free| free < typical);
                 targets.push(WriteTarget {
                     is_over_budget: backends.is_spent_for_put(backend.id, typical),
-                    is_full: is_full(&backend, typical),
+                    is_full: is_full(&backend, typical) || (is_held && needs_deletions),
+                    is_held,
                     stranded,
                     kept: KeptReplicas::read(self.view, backend.id)?.total().bytes,
                     backend,
@@ -191,11 +207,13 @@ impl Findings<'_> {
         let names = listed(full.iter().map(|target| target.backend.row.name.as_str()));
         let verb = if full.len() == 1 { "is" } else { "are" };
         let stranded = explain_stranded(full.iter().map(|target| target.stranded).sum());
+        let kept = explain_kept(full.iter().map(|target| target.kept).sum());
+        let held = explain_held(&full);
         Some(Verdict {
             code: Code::WritesRefused,
             effect: format!(
                 "are refused, because they need space on {needed} backends, and {names} {verb} full; delete objects, \
-                 raise a quota with `holdfast admin backends set`, or add a backend{stranded}"
+                 raise a quota with `holdfast admin backends set`, or add a backend{stranded}{kept}{held}"
             ),
         })
     }
@@ -228,7 +246,8 @@ fn verdict(policy: &StoragePolicy, scope: &WriteScope, targets: &[WriteTarget]) 
         let why = if spent.is_empty() {
             let stranded = explain_stranded(full.iter().map(|target| target.stranded).sum());
             let kept = explain_kept(full.iter().map(|target| target.kept).sum());
-            format!("too few backends are reachable, open and have free capacity{stranded}{kept}")
+            let held = explain_held(&full);
+            format!("too few backends are reachable, open and have free capacity{stranded}{kept}{held}")
         } else {
             format!("a monthly budget is spent at {names}")
         };

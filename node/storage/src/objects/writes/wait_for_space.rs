@@ -39,6 +39,8 @@
 //!
 //! - The deadline passes: a buffered body is written if the policy accepts the replicas that fit. Otherwise the client
 //!   gets 503 `SlowDown`.
+//! - The space is on backends whose deletions wait after a cold start: the same, but at once, because that wait is far
+//!   longer than the deadline.
 //! - Too little can be freed: the write goes on with the route as it is, which gives fewer replicas or a refusal. The 507
 //!   mentions a provider's cap or protected history if one of them may be the cause ([`WantedSpace::after_refusal`]).
 //!   A write whose body was discarded responds 503 `SlowDown` only if the route passes its check.
@@ -62,7 +64,7 @@ use super::outlook::{FreeSpace, SpaceOutlook};
 use super::store::{ClientWrite, Stored, WriteMode};
 use crate::node_report::SpaceDemand;
 use crate::objects::errors::{
-    SpaceCause, SpaceRefusal, WriteRefusal, freeing_space, place_failed, state_fault,
+    SpaceCause, SpaceRefusal, WriteRefusal, freeing_space, place_failed, space_held, state_fault,
 };
 use crate::objects::gateway::Gateway;
 use crate::replicas::{KeptReplicas, SpaceWaiter, WriteRoute, WrittenBody};
@@ -168,7 +170,11 @@ impl ClientWrite<'_> {
             };
 
             // Demand the space that the write lacked, and back off.
-            waiter.demand(space.after_refusal(refusal, waiter.fence).await?);
+            let demand = space.after_refusal(refusal, waiter.fence).await?;
+            if space.is_held(&demand)? {
+                return Err(space_held());
+            }
+            waiter.demand(demand);
             if Instant::now() >= deadline {
                 return Err(freeing_space());
             }
@@ -327,10 +333,32 @@ impl WantedSpace<'_> {
                 let Some(demand) = prospect else {
                     return self.draft();
                 };
+                if self.is_held(&demand)? {
+                    return if route.has_space() {
+                        Ok(route)
+                    } else {
+                        Err(space_held())
+                    };
+                }
                 waiter.demand(demand);
             }
             sleep(POLL).await;
         }
+    }
+
+    /// Whether the demand can only be met on backends whose deletions wait after a cold start.
+    fn is_held(&self, demand: &SpaceDemand) -> Result<bool, Error> {
+        let parts = &self.gateway.parts;
+        let waiting = parts
+            .backends
+            .deletion_wait(&parts.metadata.local())
+            .map_err(state_fault)?;
+        let held = demand
+            .backends
+            .iter()
+            .filter(|id| waiting.contains(BackendId(**id)))
+            .count();
+        Ok(held > 0 && demand.backends.len() - held < demand.missing as usize)
     }
 
     /// The demand that is worth waiting for. `None` if the route lacks nothing, or the leader cannot free enough to help.

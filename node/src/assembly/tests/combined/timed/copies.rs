@@ -210,7 +210,11 @@ fn a_write_that_needs_held_space_succeeds_once_an_operator_resumes() {
         world.start();
         world.send("DELETE /data/old", &[], b"").ok();
         world.advance(SETTLING_TIME);
-        assert_eq!(world.send("PUT /data/new", &[], &body(2)).status, 503);
+        let refusal = world.send("PUT /data/new", &[], &body(2));
+        assert_eq!(refusal.status, 503);
+        let message = String::from_utf8_lossy(&refusal.body);
+        assert!(message.contains("deletions wait after a cold start"), "{message}");
+        assert!(world.reports("writes-refused"));
 
         let held = world.admin("jobs held");
         assert_eq!(held["jobs"][0]["name"], "deletions", "{held}");
