@@ -192,6 +192,11 @@ fn a_new_folder_is_restored_without_a_kit() {
     stop(running);
     fs::remove_dir_all(machine.path("data/metadata")).unwrap();
 
+    let (code, _, log) = Running::spawn(&mut machine.command(SERVE)).end();
+    assert_ne!(code, Some(0), "{log}");
+    assert!(log.contains("Restore the directory"), "{log}");
+    fs::remove_dir_all(machine.path("data/metadata")).unwrap();
+
     let disk = json!({"name": "disk", "path": machine.path("data/objects")});
     let config = json!({"data_dir": machine.path("data/metadata"), "backends": [disk]});
     fs::write(machine.path("restore.yaml"), config.to_string()).unwrap();

@@ -39,6 +39,8 @@ pub struct ExistingClusterCheck {
     limit: Duration,
     /// Whether the nodes of a new cluster are found by discovery, which makes its own check of them.
     uses_discovery: bool,
+    /// Whether `serve DIR` runs the node, which then has no configuration file for the offline commands.
+    is_standalone: bool,
 }
 
 /// The result of checking a backend's owner.
@@ -58,6 +60,7 @@ impl ExistingClusterCheck {
             backends: config.cluster.backends.clone(),
             access: access.clone(),
             limit: config.cluster.backend_timeout,
+            is_standalone: config.cluster.file.is_standalone,
             uses_discovery: config
                 .node
                 .cluster
@@ -140,6 +143,11 @@ async fn check_owner(backend: &BackendSettings, check: &ExistingClusterCheck) ->
     };
     match found {
         Ok(Found::Missing) => BackendOwner::Free,
+        Ok(Found::Identity(found)) if check.is_standalone => BackendOwner::Objection(format!(
+            "backend {name} belongs to cluster {}, and this node has no metadata. Put the directory `metadata` back \
+             or, if it is lost, restore it from the backups in `objects` (\"Restore the directory\" in the manual)",
+            found.cluster
+        )),
         Ok(Found::Identity(found)) => BackendOwner::Objection(format!(
             "backend {name} belongs to cluster {}, and this node has no metadata. If it is a node of that cluster, \
              mount its data directory or, if that is lost, rejoin the cluster (\"Rejoin a machine\" in the manual). \
