@@ -100,7 +100,10 @@ impl fmt::Display for Obstacle {
                 "session {session} has not stopped writing to the backend yet; this takes a few seconds, or longer \
                  if an upload is in progress or its node is down"
             ),
-            Self::Quarantine(life) => write!(f, "cluster incarnation {life} is in quarantine"),
+            Self::Quarantine(life) => write!(
+                f,
+                "cluster incarnation {life} is in quarantine; see `holdfast admin backups quarantine`"
+            ),
         }
     }
 }
