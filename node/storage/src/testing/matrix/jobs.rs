@@ -20,6 +20,8 @@ use crate::testing::bytes;
 async fn repair() {
     column(4, async |cell| {
         cell.set_factor(3);
+        cell.world
+            .change_policy(|policy| policy.replication.shortage = node_common::Shortage::Recorded);
         for backend in &cell.world.backends[2..] {
             backend
                 .script
