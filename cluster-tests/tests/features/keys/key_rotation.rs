@@ -191,6 +191,7 @@ async fn slow_a_write_renews_its_bucket_key_while_a_node_lacks_the_new_master() 
     cluster.run_all().await;
     let response = cluster.client(absent).get("/one/later").await;
     assert_eq!(response.expect(200).text(), "later");
+    cluster.assert_no_orphans().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
