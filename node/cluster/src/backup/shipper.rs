@@ -55,7 +55,7 @@ pub struct Shipper {
     pub markers: Arc<MarkerKeeper>,
     pub identity: Identity,
     pub status: Arc<LocalNodeStatus>,
-    /// With the meaning of the newest feature level. See [`Self::config_in_effect`].
+    /// With the meaning of the newest feature level. See `config_in_effect`.
     pub config: BackupConfig,
     pub log: MetadataConfig,
     pub progress: Mutex<Progress>,
