@@ -205,8 +205,10 @@ fn a_write_that_needs_held_space_succeeds_once_an_operator_resumes() {
     sim::run(5, || {
         let (mut world, _provider) = configure(1, false);
         world.config["backup"]["enabled"] = json!(false);
-        set_at_provider(&mut world, "quota_bytes", SIZE as u64 * 3 / 2);
+        set_at_provider(&mut world, "quota_bytes", SIZE as u64 * 5 / 2);
         start(&mut world);
+        // Status judges a backend by whether its average live replica fits.
+        put(&world, "live", 3);
         world.start();
         world.send("DELETE /data/old", &[], b"").ok();
         world.advance(SETTLING_TIME);
