@@ -1,11 +1,11 @@
-//! No product crate has a cycle between its top-level modules.
+//! No product crate has a cycle between its top-level modules, and `node/admin` keeps its layers.
 //!
 //! Paths are read from the text, which relies on rustfmt's layout. Tests and `compat` are left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::{metadata, read};
+use super::{metadata, read, root};
 
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
@@ -14,15 +14,15 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
         .filter(|word| !word.is_empty())
 }
 
-/// The names at the crate's root that a module refers to. A top-level module has depth 1.
-fn root_names(source: &str, depth: usize) -> BTreeSet<String> {
+/// The names below `parent`, such as `crate::`, that a module refers to. A child of `parent` has depth 1.
+fn root_names(source: &str, parent: &str, depth: usize) -> BTreeSet<String> {
     let product = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
     let code: String = product
         .lines()
         .filter(|line| !line.trim_start().starts_with("//"))
         .collect();
     let mut names = BTreeSet::new();
-    for prefix in ["crate::".to_owned(), "super::".repeat(depth)] {
+    for prefix in [parent.to_owned(), "super::".repeat(depth)] {
         for rest in code.split(&prefix).skip(1) {
             let paths = match rest.strip_prefix('{') {
                 Some(group) => group.split(';').next().unwrap().split(',').collect(),
@@ -44,16 +44,16 @@ fn is_exempt(path: &Path) -> bool {
     name.ends_with("tests") || ["compat", "lib", "main", "testing"].contains(&name)
 }
 
-fn root_names_below(path: &Path, depth: usize) -> BTreeSet<String> {
+fn root_names_below(path: &Path, parent: &str, depth: usize) -> BTreeSet<String> {
     if is_exempt(path) {
         BTreeSet::new()
     } else if path.is_dir() {
         path.read_dir()
             .unwrap()
-            .flat_map(|entry| root_names_below(&entry.unwrap().path(), depth + 1))
+            .flat_map(|entry| root_names_below(&entry.unwrap().path(), parent, depth + 1))
             .collect()
     } else if path.extension().is_some_and(|extension| extension == "rs") {
-        root_names(&read(path), depth - usize::from(path.ends_with("mod.rs")))
+        root_names(&read(path), parent, depth - usize::from(path.ends_with("mod.rs")))
     } else {
         BTreeSet::new()
     }
@@ -79,7 +79,7 @@ fn imports(source: &Path) -> Graph {
     for entry in source.read_dir().unwrap() {
         let path = entry.unwrap().path();
         let module = path.file_stem().unwrap().to_str().unwrap();
-        for name in root_names_below(&path, 1) {
+        for name in root_names_below(&path, "crate::", 1) {
             let target = reexported_from.get(name.as_str()).copied().unwrap_or(&name);
             if target != module {
                 graph
@@ -119,6 +119,42 @@ fn top_level_modules_have_no_cycles() {
     }
     found.retain(|_, graph| !graph.is_empty());
     assert!(found.is_empty(), "{found:?}");
+}
+
+/// The folders of `node/admin`, from the bottom up.
+const ADMIN_LAYERS: [&str; 4] = ["base", "handlers", "status", "dispatch"];
+
+#[test]
+fn admin_layers_import_only_lower_layers() {
+    let graph = imports(&root().join("node/admin/src"));
+    assert!(graph["dispatch"].contains("base"), "{graph:?}");
+    for module in graph.keys() {
+        assert!(ADMIN_LAYERS.contains(&module.as_str()), "{module} is in no layer");
+    }
+    for (index, layer) in ADMIN_LAYERS.iter().enumerate() {
+        for higher in &ADMIN_LAYERS[index + 1..] {
+            let imported = graph.get(*layer).is_some_and(|targets| targets.contains(*higher));
+            assert!(!imported, "{layer} imports {higher}");
+        }
+    }
+}
+
+#[test]
+fn modules_of_an_admin_layer_have_no_cycles() {
+    for layer in ["base", "handlers", "dispatch"] {
+        let parent = format!("crate::{layer}::");
+        let mut graph = Graph::new();
+        for entry in root().join("node/admin/src").join(layer).read_dir().unwrap() {
+            let path = entry.unwrap().path();
+            let module = path.file_stem().unwrap().to_str().unwrap();
+            if module != "mod" {
+                let mut targets = root_names_below(&path, &parent, 1);
+                targets.remove(module);
+                graph.entry(module.to_owned()).or_default().extend(targets);
+            }
+        }
+        assert_eq!(cycles(graph), Graph::new(), "in {layer}");
+    }
 }
 
 #[test]

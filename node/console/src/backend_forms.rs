@@ -2,7 +2,7 @@
 
 use api_admin::proto::{BackendEdit, EditedBackend};
 use maud::{Markup, html};
-use node_admin::service::fault;
+use node_admin::base::service::fault;
 use node_common::human::bytes;
 use node_config::parse_size;
 use raft_machine::queries;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use api_s3::s3::S3Service;
 use http::uri::Authority;
 use node_admin::Administrator;
-use node_admin::service::no_leader;
+use node_admin::base::service::no_leader;
 use node_config::ConsoleConfig;
 use node_crypto::ClusterSecret;
 use node_server::http::Throttle;

@@ -9,7 +9,7 @@ use api_s3::port::{BucketName, Caller};
 use http::StatusCode;
 use http::uri::Authority;
 use maud::{Markup, html};
-use node_admin::roles::{self, Permission, Refusal};
+use node_admin::base::roles::{self, Permission, Refusal};
 use node_identity::grants::CONSOLE_ADMIN;
 use node_server::lifecycle::ConsoleClient;
 use node_storage::objects::AccessPolicy;

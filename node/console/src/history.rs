@@ -10,7 +10,7 @@ use api_admin::proto::CreateSnapshotRequest;
 use api_s3::documents::Permission;
 use api_s3::port::{BucketName, Error};
 use http::StatusCode;
-use node_admin::service::fault;
+use node_admin::base::service::fault;
 use node_common::human::span;
 use node_config::parse_duration;
 use raft_machine::{history, queries};

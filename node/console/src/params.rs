@@ -7,7 +7,7 @@ use api_s3::port::{BucketName, ObjectKey, VersionId};
 use http::Request;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use node_admin::service::Seen;
+use node_admin::base::service::Seen;
 use tokio::time::timeout;
 
 use crate::problem::Problem;

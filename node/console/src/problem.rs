@@ -5,8 +5,8 @@ pub(crate) mod wording;
 use api_admin::port as admin;
 use api_s3::port::{Denial, Error};
 use http::StatusCode;
-use node_admin::http_api::http_status;
-use node_admin::service::Seen;
+use node_admin::base::service::Seen;
+use node_admin::dispatch::http_api::http_status;
 use tonic::Status;
 
 /// A failure, worded for the user.

@@ -8,8 +8,8 @@ use node_common::human::span;
 use node_storage::replicas::Liveness;
 use raft_machine::queries;
 
-use crate::census::Caller;
-use crate::service::AdminService;
+use crate::base::census::Caller;
+use crate::base::service::AdminService;
 
 /// A provider counts as idle this long after its last successful request.
 pub(super) const IDLE_AFTER: Duration = Duration::from_mins(3);

@@ -24,9 +24,9 @@ use raft_machine::queries;
 use raft_types::records::{BackendRecord, BackendState, Identity, NodeRecord, VoteWish};
 use raft_types::{BackendId, NodeId};
 
-use crate::administrator::Administrator;
-use crate::census::Caller;
-use crate::service::{AdminService, ReceivedReport, by_node, fault, is_recent};
+use crate::base::administrator::Administrator;
+use crate::base::census::Caller;
+use crate::base::service::{AdminService, ReceivedReport, by_node, fault, is_recent};
 
 /// Free space below which `status` warns, or a quarter of a small disk. The log grows while a node is down.
 const LOW_DISK: u64 = 1 << 30;
@@ -223,23 +223,26 @@ impl AdminService {
         let now = self.metadata.agreed_now();
         let checks = [
             ("backend markers", conflict(view).map(Vec::from_iter)),
-            ("losses", crate::losses::problems(view)),
-            ("paused jobs", crate::jobs::problems(view)),
+            ("losses", crate::handlers::losses::problems(view)),
+            ("paused jobs", crate::handlers::jobs::problems(view)),
             ("held jobs", self.hold_problem(view).map(Vec::from_iter)),
             (
                 "waiting deletions",
                 self.deletion_wait_note(view).map(Vec::from_iter),
             ),
-            ("rebuild", crate::rebuild::problem(view).map(Vec::from_iter)),
-            ("budgets", crate::usage::problems(view, &policy, now.0)),
+            (
+                "rebuild",
+                crate::handlers::rebuild::problem(view).map(Vec::from_iter),
+            ),
+            ("budgets", crate::handlers::usage::problems(view, &policy, now.0)),
             (
                 "replication",
-                crate::replication::problems(&self.gateway, view).map(Vec::from_iter),
+                crate::handlers::replication::problems(&self.gateway, view).map(Vec::from_iter),
             ),
             ("secrets", self.exposure_problems()),
         ];
-        let mut found = Vec::from_iter(crate::placement::problems(&facts.backends));
-        found.extend(crate::losses::too_few_backends(
+        let mut found = Vec::from_iter(crate::handlers::placement::problems(&facts.backends));
+        found.extend(crate::handlers::losses::too_few_backends(
             &facts.backends,
             policy.replication.factor,
         ));

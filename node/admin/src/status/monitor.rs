@@ -13,9 +13,9 @@ use node_server::pki::Authority;
 use node_storage::jobs::{BackgroundTask, BackgroundTasks, StepError, next_tick};
 use rustls::pki_types::UnixTime;
 
-use crate::administrator::Administrator;
-use crate::census::Caller;
-use crate::service::AdminService;
+use crate::base::administrator::Administrator;
+use crate::base::census::Caller;
+use crate::base::service::AdminService;
 
 const LOCAL_INTERVAL: Duration = Duration::from_secs(1);
 const CLUSTER_INTERVAL: Duration = Duration::from_secs(15);

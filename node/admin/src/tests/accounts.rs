@@ -16,8 +16,8 @@ use raft_types::{BucketName, PrincipalName};
 
 use super::{admin_service, file};
 use crate::AdminService;
-use crate::accounts::source::SourceBucket;
-use crate::error::HandlerError;
+use crate::base::error::HandlerError;
+use crate::handlers::accounts::source::SourceBucket;
 
 const SETTINGS: &str = "
 backends: [{name: memory-1, type: memory}]

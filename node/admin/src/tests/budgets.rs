@@ -23,7 +23,7 @@ use raft_types::records::{BackendState, Limit, Resource, StorageClass};
 use super::findings::{finds, shows};
 use super::status::received;
 use super::{admin_service, file};
-use crate::census::Caller;
+use crate::base::census::Caller;
 
 pub(super) async fn health(world: &World) -> Health {
     Box::pin(admin_service(world).assess()).await.1

@@ -5,7 +5,7 @@ use node_backend::fault::{Fault, When};
 use node_storage::testing::{Options, World, bytes};
 use raft_types::records::StorageClass;
 
-use crate::census::{CensusReader, blobs_depending_on};
+use crate::base::census::{CensusReader, blobs_depending_on};
 
 /// The blobs whose redundancy is judged, and the size of all blobs.
 async fn counted(world: &World) -> (u64, u64) {

@@ -18,8 +18,8 @@ use tonic_reflection::pb::v1::{ServerReflectionRequest, ServerReflectionResponse
 use tower::ServiceExt;
 
 use crate::Administrator;
-use crate::servers::services;
-use crate::watchers::Watchers;
+use crate::base::watchers::Watchers;
+use crate::dispatch::servers::services;
 
 struct Unobserved;
 

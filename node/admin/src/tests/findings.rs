@@ -23,7 +23,7 @@ use raft_types::rules::JobRow;
 
 use super::admin_service;
 use super::status::{assess, of, received, seat};
-use crate::census::Caller;
+use crate::base::census::Caller;
 use crate::status::health::Findings;
 use crate::status::{Assessed, Facts, Tables};
 use crate::{AdminService, Administrator};

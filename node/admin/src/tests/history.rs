@@ -20,8 +20,9 @@ use serde_json::{Value, json};
 use tonic::{Request, Response, Status};
 
 use super::admin_service;
-use crate::servers::AdminServers;
-use crate::{Administrator, roles};
+use crate::Administrator;
+use crate::base::roles;
+use crate::dispatch::servers::AdminServers;
 
 /// A request about the world's bucket.
 fn request<T: DeserializeOwned>(mut fields: Value) -> Request<T> {

@@ -12,7 +12,7 @@ use tower::ServiceExt;
 
 use super::cluster;
 use crate::Administrator;
-use crate::roles::{AdminCall, authorize, guarded};
+use crate::base::roles::{AdminCall, authorize, guarded};
 
 async fn revoke_ann(admin: &Administrator) {
     let mut request = tonic::Request::new(RevokedAdmin::default());

@@ -6,7 +6,7 @@ use node_storage::testing::{Options, World, bytes};
 
 use super::admin_service;
 use super::findings::shows;
-use crate::census::Caller;
+use crate::base::census::Caller;
 
 #[tokio::test]
 async fn status_does_not_count_on_a_disk_that_is_being_checked() {

@@ -15,7 +15,7 @@ use tonic::{Code, Request};
 
 use super::cluster;
 use super::users::request;
-use crate::replication::problems;
+use crate::handlers::replication::problems;
 
 fn with_flags<T: DeserializeOwned>(flags: &[&str]) -> Request<T> {
     let mut message = json!({"bucket": "bucket"});

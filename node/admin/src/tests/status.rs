@@ -15,7 +15,7 @@ use raft_types::{
 };
 
 use super::{admin_service, file};
-use crate::service::ReceivedReport;
+use crate::base::service::ReceivedReport;
 use crate::status::health::Findings;
 use crate::status::{Facts, assessment};
 

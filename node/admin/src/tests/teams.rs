@@ -13,8 +13,8 @@ use tonic::Code;
 use super::cluster;
 use super::users::request;
 use crate::Administrator;
-use crate::error::HandlerError;
-use crate::service::Seen;
+use crate::base::error::HandlerError;
+use crate::base::service::Seen;
 
 fn policy(action: &str, path: &str) -> String {
     json!({"Statement": [{"Effect": "Allow", "Action": action, "Resource": format!("arn:aws:s3:::{path}")}]})
@@ -132,7 +132,7 @@ async fn links_never_dangle() {
 async fn concurrent_grants_add_up_but_a_stale_form_is_refused() {
     let (_world, admin) = cluster().await;
     create_user(&admin, "bob").await;
-    let shown = crate::teams::editable_rights(&get(&admin, "user", "bob").await);
+    let shown = crate::handlers::teams::editable_rights(&get(&admin, "user", "bob").await);
     let grants = (0..10).map(|number| EntityGrant::new(format!("bucket-{number}"), false));
     join_all(grants.map(|grant| change(&admin, "user", "bob", move |user| user.grant.push(grant)))).await;
     assert_eq!(get(&admin, "user", "bob").await.grants.len(), 10);

@@ -12,8 +12,8 @@ use raft_types::{FeatureLevel, NodeId, SessionId};
 use super::admin_service;
 use super::findings::shows;
 use super::status::{node, received};
-use crate::service::ReceivedReport;
-use crate::upgrade::Levels;
+use crate::base::service::ReceivedReport;
+use crate::handlers::upgrade::Levels;
 
 /// A node that knows levels up to this one, and one that says nothing of it.
 fn knows(id: u64, newest_level: u32) -> ((NodeId, NodeRecord), (NodeId, ReceivedReport)) {

@@ -21,7 +21,8 @@ use tonic::{Code, Request};
 
 use super::findings::finds;
 use super::{admin_service, file};
-use crate::{Administrator, roles};
+use crate::Administrator;
+use crate::base::roles;
 
 const SETTINGS: &str = "
 backends: [{name: memory-1, type: memory}]

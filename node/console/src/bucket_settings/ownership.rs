@@ -4,7 +4,7 @@ use api_admin::port::{ApplyMode, ApplySettings};
 use api_admin::proto::BucketOwner;
 use api_s3::port::{BucketName, BucketSettings};
 use maud::{Markup, html};
-use node_admin::buckets::by_names;
+use node_admin::handlers::buckets::by_names;
 use node_common::human::bytes;
 use node_config::{OPERATOR, format_size, parse_size};
 use node_storage::objects::may_use;

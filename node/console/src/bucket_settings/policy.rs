@@ -3,7 +3,7 @@
 use api_s3::documents::{MAX_POLICY_BYTES, Permission, Policy};
 use api_s3::port::{BucketName, BucketSettings};
 use maud::{Markup, html};
-use node_admin::service::fault;
+use node_admin::base::service::fault;
 use node_cluster::warnings;
 use node_common::human::printable;
 use node_identity::grants::people;

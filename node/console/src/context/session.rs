@@ -12,8 +12,8 @@ use api_s3::port::{AuthType, Caller, Client, Connection, Credential, RequestCont
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use http::{HeaderMap, StatusCode};
-use node_admin::roles;
-use node_admin::service::{fault, no_outcome, require};
+use node_admin::base::roles;
+use node_admin::base::service::{fault, no_outcome, require};
 use node_common::audit;
 use node_config::{OPERATOR, Secret};
 use node_crypto::{ClusterSecret, Purpose};

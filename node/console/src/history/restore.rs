@@ -2,7 +2,7 @@
 
 use api_admin::proto::{RestoreObjectsRequest, RestoreRequest, RulesAtDeletion};
 use http::StatusCode;
-use node_admin::service::fault;
+use node_admin::base::service::fault;
 use raft_types::BucketId;
 
 use super::run::{Run, Stage};

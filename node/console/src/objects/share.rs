@@ -6,7 +6,7 @@ use api_s3::port::{Client, Error};
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use maud::html;
-use node_admin::service::fault;
+use node_admin::base::service::fault;
 use node_common::human::span;
 use node_config::parse_duration;
 use node_server::lifecycle::ConsoleClient;

@@ -2,7 +2,7 @@
 
 use api_s3::port::{Session, SessionParent};
 use maud::{Markup, html};
-use node_admin::users::Account;
+use node_admin::handlers::users::Account;
 use node_common::human::{bytes, moment};
 use node_identity::grants::{CONSOLE_ADMIN, oidc_settings};
 

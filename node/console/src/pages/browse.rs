@@ -6,7 +6,7 @@ use api_s3::port::{
     Versioning,
 };
 use maud::{Markup, html};
-use node_admin::service::fault;
+use node_admin::base::service::fault;
 use node_common::human::{bytes, moment, printable};
 use node_storage::objects::{BucketRights, granted_prefixes};
 use raft_machine::{Fault, ReadTables, queries};

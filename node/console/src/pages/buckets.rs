@@ -4,7 +4,7 @@ use api_admin::proto::{Bucket, ListBucketsRequest};
 use api_s3::documents::Permission;
 use api_s3::port::{BucketName, ListBuckets};
 use maud::{Markup, html};
-use node_admin::buckets::by_names;
+use node_admin::handlers::buckets::by_names;
 use node_common::human::{bytes, moment};
 use node_storage::objects::{BucketRights, CreateBuckets, granted_prefixes, may_see, may_use};
 

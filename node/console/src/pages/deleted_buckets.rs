@@ -1,7 +1,7 @@
 //! The deleted buckets that history can bring back.
 
 use maud::{Markup, html};
-use node_admin::service::fault;
+use node_admin::base::service::fault;
 use node_common::human::{bytes, moment};
 use raft_machine::history::{records_after, retained_bytes};
 

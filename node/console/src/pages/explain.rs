@@ -3,7 +3,7 @@
 use api_admin::proto::{AccessDecision, AccessExplanation, ExplainAccessRequest, ListUsersRequest, User};
 use api_s3::documents::Permission;
 use maud::{Markup, html};
-use node_admin::explain::CREATE_BUCKET;
+use node_admin::handlers::explain::CREATE_BUCKET;
 use node_common::human::printable;
 use node_config::parse_size;
 

@@ -2,7 +2,7 @@
 
 use api_admin::proto::{Entity, EntityList, EntityName, ListEntitiesRequest};
 use maud::{Markup, html};
-use node_admin::teams::editable_rights;
+use node_admin::handlers::teams::editable_rights;
 
 use crate::calls;
 use crate::context::ConsoleContext;

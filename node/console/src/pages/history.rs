@@ -1,7 +1,7 @@
 //! A bucket's history window and snapshots.
 
 use maud::{Markup, html};
-use node_admin::service::fault;
+use node_admin::base::service::fault;
 use node_common::human::{bytes, moment, span};
 use node_storage::objects::alias::snapshot_alias;
 use raft::{Clock, SystemClock};

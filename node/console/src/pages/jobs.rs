@@ -2,7 +2,7 @@
 
 use api_admin::port::{Job, JobAction};
 use maud::{Markup, html};
-use node_admin::roles::Permission;
+use node_admin::base::roles::Permission;
 use node_common::human::{bytes, moment};
 
 use crate::calls;

@@ -5,7 +5,7 @@ use api_admin::proto::StoredShard;
 use api_s3::documents::{MAX_OBJECT_TAGS, Permission, mode_name};
 use api_s3::port::{Encryption, Error, ListObjects, ListVersions, ObjectDetails, VersionContent};
 use maud::{Markup, html};
-use node_admin::objects::shard_of;
+use node_admin::handlers::objects::shard_of;
 use node_common::human::{bytes, moment, printable};
 use raft::{Clock, SystemClock};
 use raft_types::commands::{ObjectChange, TagSet};

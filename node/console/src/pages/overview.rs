@@ -3,7 +3,7 @@
 use api_admin::port::{ClusterStatus, NodeStatus, Role};
 use api_admin::proto::{Activity, ActivityInterval, GetActivityRequest, Health, RestorableSpan};
 use maud::{Markup, html};
-use node_admin::service::fault;
+use node_admin::base::service::fault;
 use node_common::human::{bytes, moment, span};
 use raft_machine::{Fault, ReadTables, history, queries};
 

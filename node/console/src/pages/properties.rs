@@ -3,7 +3,7 @@
 use api_s3::documents::Permission;
 use api_s3::port::{BucketSettings, Error};
 use maud::{Markup, html};
-use node_admin::service::fault;
+use node_admin::base::service::fault;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::Declaration;
 

@@ -3,7 +3,7 @@
 use api_admin::proto::{EntityName, ListUsersRequest, User, UserAccessKey};
 use http::StatusCode;
 use maud::{Markup, html};
-use node_admin::users::editable_state;
+use node_admin::handlers::users::editable_state;
 use node_common::human::{bytes, list_or, moment};
 use node_config::format_size;
 use raft_types::records::Action;

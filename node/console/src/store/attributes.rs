@@ -3,7 +3,7 @@
 use api_s3::documents::Permission;
 use api_s3::port::{Error, ObjectGateway, Operation, Resource};
 use http::Method;
-use node_admin::service::Seen;
+use node_admin::base::service::Seen;
 use raft_types::commands::ObjectChange;
 
 use super::{ObjectRef, Store};

@@ -4,7 +4,7 @@ use api_s3::documents::Lifecycle;
 use api_s3::port::{BucketName, Error, ObjectGateway, Operation};
 use bytes::Bytes;
 use http::Method;
-use node_admin::service::fault;
+use node_admin::base::service::fault;
 use node_common::AutomationSettings;
 use node_storage::jobs::{Expired, ExpiredItem, ExpiryScan};
 use node_storage::metadata::ExpiryTime;

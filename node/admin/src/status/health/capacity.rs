@@ -11,7 +11,7 @@ use raft_types::records::Resource;
 
 use super::Findings;
 use super::writes::WriteScope;
-use crate::service::is_recent;
+use crate::base::service::is_recent;
 
 impl Findings<'_> {
     pub(super) fn capacity(&mut self) -> Result<(), Fault> {

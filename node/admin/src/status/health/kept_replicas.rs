@@ -6,7 +6,7 @@ use node_storage::replicas::KeptReplicas;
 use raft_machine::Fault;
 
 use super::Findings;
-use crate::space_use::FREE_KEPT_REPLICAS;
+use crate::handlers::space_use::FREE_KEPT_REPLICAS;
 
 impl Findings<'_> {
     pub(super) fn kept_replicas(&mut self) -> Result<(), Fault> {

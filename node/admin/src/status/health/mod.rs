@@ -35,10 +35,10 @@ use self::repair_cost::RepairCost;
 use self::reservations::{explain_stranded, stranded_advice};
 use self::writes::WriteScope;
 use super::{Facts, failed_check, listed};
-use crate::census::{Census, Layout, Placement};
-use crate::holders::Holders;
-use crate::service::{AdminService, fault, is_recent};
-use crate::space_use::SpaceUse;
+use crate::base::census::{Census, Layout, Placement};
+use crate::base::service::{AdminService, fault, is_recent};
+use crate::handlers::holders::Holders;
+use crate::handlers::space_use::SpaceUse;
 
 pub(crate) struct Findings<'a> {
     service: &'a AdminService,
@@ -162,7 +162,7 @@ impl<'a> Findings<'a> {
     fn budget_forecasts(&mut self) -> Result<(), Error> {
         let policy = self.service.backends.policy();
         let now = self.service.metadata.agreed_now();
-        self.health.budget_forecasts = crate::usage::forecasts(self.view, &policy, now.0)?;
+        self.health.budget_forecasts = crate::handlers::usage::forecasts(self.view, &policy, now.0)?;
         Ok(())
     }
 

@@ -14,8 +14,8 @@ use raft_machine::{Fault, queries, secrets};
 use raft_types::records::BackendState;
 
 use super::Findings;
-use crate::quarantine::earlier_incarnations;
-use crate::transfers;
+use crate::handlers::quarantine::earlier_incarnations;
+use crate::handlers::transfers;
 
 /// An access key is reported this long before it expires, and a quarantine once it has lasted this long.
 const NOTICE_MS: u64 = 14 * 86_400_000;

@@ -5,7 +5,7 @@ use node_storage::jobs::is_rechecking;
 use raft_machine::Fault;
 
 use super::Findings;
-use crate::holders::Holders;
+use crate::handlers::holders::Holders;
 
 impl Findings<'_> {
     /// Reports these disks, and returns the other holders.

@@ -14,9 +14,9 @@ use raft_machine::census::Totals;
 use raft_types::records::{BackendRecord, BackendState, Counts, Resource};
 use raft_types::{BackendId, BackendName};
 
-use crate::census::Layout;
-use crate::holders::Holders;
-use crate::service::AdminService;
+use crate::base::census::Layout;
+use crate::base::service::AdminService;
+use crate::handlers::holders::Holders;
 
 /// A suggested limit exceeds the need by one part in this many, for clients and the reserve.
 const HEADROOM_PART: u64 = 10;

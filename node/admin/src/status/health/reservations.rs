@@ -6,7 +6,7 @@ use raft_machine::{Fault, queries};
 use raft_types::EpochId;
 
 use super::Findings;
-use crate::service::is_recent;
+use crate::base::service::is_recent;
 
 impl Findings<'_> {
     /// Lowers the backend's quota by the reservations that a recall would not return. Returns the stranded bytes among

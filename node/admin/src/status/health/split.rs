@@ -4,7 +4,7 @@ use api_admin::proto::BackendSpace;
 use node_storage::replicas::{BackendView, SpaceSplit};
 
 use super::Findings;
-use crate::space_use::{FREE_GARBAGE, FREE_HISTORY, FREE_UPLOADS, SpaceUse};
+use crate::handlers::space_use::{FREE_GARBAGE, FREE_HISTORY, FREE_UPLOADS, SpaceUse};
 
 impl Findings<'_> {
     pub(super) fn add_split(&mut self, backend: &BackendView, split: SpaceSplit) {

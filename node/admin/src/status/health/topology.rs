@@ -10,9 +10,9 @@ use node_planner::repair::Goals;
 use raft_types::{BackendId, BackendName};
 
 use super::{Findings, survivable};
-use crate::census::{Census, failures_below};
-use crate::holders::{Holders, Spread};
-use crate::service::{ReceivedReport, is_recent};
+use crate::base::census::{Census, failures_below};
+use crate::base::service::{ReceivedReport, is_recent};
+use crate::handlers::holders::{Holders, Spread};
 
 fn reports_refusal(received: &ReceivedReport, provider: BackendId, name: &BackendName) -> bool {
     if let Some(providers) = &received.read_refusals {

@@ -11,8 +11,8 @@ use raft_types::{BackendName, BucketName};
 use super::Findings;
 use super::kept_replicas::explain_kept;
 use super::reservations::explain_stranded;
-use crate::holders::Holders;
-use crate::service::is_recent;
+use crate::base::service::is_recent;
+use crate::handlers::holders::Holders;
 use crate::status::listed;
 
 /// A backend must take a write of its average replica, but no larger one than this.

@@ -1,0 +1,8 @@
+//! What every handler needs: the node's state, the shared queries, the error type and the authorization of calls.
+
+pub(crate) mod administrator;
+pub(crate) mod census;
+pub(crate) mod error;
+pub mod roles;
+pub mod service;
+pub mod watchers;

@@ -1,0 +1,70 @@
+//! Lists the storage classes with their logical and stored bytes.
+
+use std::collections::BTreeMap;
+
+use api_admin::port::Error;
+use api_admin::proto::{ClassList, ClassSummary};
+use node_storage::replicas::StoragePolicy;
+use raft_machine::{Fault, ReadTables, history, queries};
+use raft_types::records::{BackendState, StorageClass};
+
+use crate::base::service::{AdminService, fault};
+
+impl AdminService {
+    pub(super) async fn classes(&self) -> Result<ClassList, Error> {
+        let policy = self.committed_policy().await?;
+        let mut list = self.query(|view| totals(view).map_err(fault)).await?;
+        if policy.classes.defined.is_empty() {
+            return Ok(list);
+        }
+        let census = self.census.get(&self.metadata).await.map_err(fault)?;
+        let rows = queries::backends(&self.metadata.local()).map_err(fault)?;
+        for (class, mut summary) in summaries(&policy) {
+            // The settings keep a removed backend until the operator deletes it there.
+            summary.backends.retain(|name| {
+                let latest = rows.iter().rfind(|(_, row)| row.name.as_str() == name.as_str());
+                latest.is_none_or(|(_, row)| row.state != BackendState::Removed)
+            });
+            summary.name = class.to_string();
+            summary.usage = census
+                .as_ref()
+                .map(|census| census.evaluate(|| census.usage(class)));
+            list.classes.push(summary);
+        }
+        Ok(list)
+    }
+}
+
+fn totals(tables: &impl ReadTables) -> Result<ClassList, Fault> {
+    let mut list = ClassList::default();
+    for (id, _) in queries::live_and_deleted_buckets(tables)? {
+        let counters = queries::bucket_counters(tables, id)?;
+        list.logical_bytes += counters.bytes + counters.part_bytes + history::record(tables, id)?.bytes;
+    }
+    for (id, _) in queries::backends(tables)? {
+        let counters = queries::backend_counters(tables, id)?;
+        list.stored_bytes += counters.stored_bytes + counters.original_bytes;
+    }
+    Ok(list)
+}
+
+/// Includes `STANDARD` even if it is not defined.
+fn summaries(policy: &StoragePolicy) -> BTreeMap<StorageClass, ClassSummary> {
+    let mut standard = ClassSummary::default();
+    standard.backends = policy
+        .backends
+        .iter()
+        .map(|backend| backend.name.to_string())
+        .collect();
+    standard.replication_factor = policy.replication.factor;
+    let mut summaries = BTreeMap::from([(StorageClass::Standard, standard)]);
+    for placement in policy.class_placements(None) {
+        let mut summary = ClassSummary::default();
+        summary.backends = placement.backends.iter().map(ToString::to_string).collect();
+        summary.replication_factor = placement.factor;
+        summary.erasure = placement.coding.map(|coding| coding.to_string());
+        summary.erasure_min_size = placement.coding.map(|_| placement.min_size);
+        summaries.insert(placement.class, summary);
+    }
+    summaries
+}

@@ -1,0 +1,211 @@
+//! Carries out a restore plan.
+
+use std::time::Duration;
+
+use api_admin::port::{Admin, Error};
+use api_admin::proto::{HistoryTime, RestoreObjectsRequest, RestorePlan, RestoreProgress};
+use node_common::audit;
+use node_storage::objects::Gateway;
+use node_storage::objects::history::{RestorePage, RestoreScope, Step};
+use raft::View;
+use raft_machine::{history, queries};
+use raft_types::current::{Feature, Outcome};
+use raft_types::history::HistoryChange;
+use raft_types::{BucketId, BucketName, ObjectKey};
+
+use super::plan::{check_name_is_free, scope, until_position};
+use super::shared::{check_name, execute, gateway_failed, key_note, loggable, parse};
+use super::{consequences, lookup, partial, preview};
+use crate::base::service::{AdminService, fault, invalid, require};
+
+const FIRST_KEYS: usize = 10;
+/// Waits of up to a second, after which the cluster's time counts as stopped.
+const CLOCK_ATTEMPTS: usize = 10;
+
+pub(super) async fn bucket(
+    service: &AdminService,
+    admin: &Admin,
+    mut plan: RestorePlan,
+) -> Result<RestorePlan, Error> {
+    let name: BucketName = parse(&plan.bucket)?;
+    let pinned = plan.clone();
+    let found = service.query_with_access(move |tables| {
+        let bucket = scope(tables, &pinned)?.bucket;
+        let is_deleted = history::record(tables, bucket.id)
+            .map_err(fault)?
+            .deleted
+            .is_some();
+        let current = bucket.record.name.as_str();
+        if is_deleted {
+            check_name_is_free(tables, &pinned.bucket)?;
+        } else if current != pinned.bucket {
+            return Err(Error::Refused(format!(
+                "the bucket is already back as {current}; start again without --as"
+            )));
+        }
+        Ok((bucket, is_deleted))
+    });
+    let (bucket, is_deleted) = found.await?;
+    plan.is_deleted = false;
+    if !is_deleted {
+        return Ok(plan);
+    }
+    check_name(service, &bucket.record, &name).await?;
+    let change = HistoryChange::RestoreBucket(name);
+    while matches!(
+        execute(service, bucket.id, change.clone()).await?,
+        Outcome::Released(_)
+    ) {}
+    audit!(WARN, "admin.history.restore_bucket", %admin, bucket = %plan.bucket, previous_name = %bucket.record.name, "admin undeleted a bucket");
+    Ok(plan)
+}
+
+pub(super) async fn objects(
+    service: &AdminService,
+    admin: &Admin,
+    request: RestoreObjectsRequest,
+) -> Result<RestoreProgress, Error> {
+    let after = request.after.as_deref().map(parse::<ObjectKey>).transpose()?;
+    let plan = request.plan.unwrap_or_default();
+    let at_ms = plan.at_ms;
+    let dry_run = request.dry_run;
+    let growth = request.growth;
+    let gateway = service.gateway.clone();
+    let scanned = service.query_with_access(move |tables| {
+        let scope = scope(tables, &plan)?;
+        if after
+            .as_ref()
+            .is_some_and(|key| !key.as_str().starts_with(&scope.prefix))
+        {
+            return Err(invalid("`after` must be the `next` of the previous page"));
+        }
+        let mut page = gateway
+            .scan_restore(tables, &scope, after.as_ref())
+            .map_err(gateway_failed)?;
+        page.warnings.extend(partial::check_cut(tables, &plan, &scope)?);
+        let mut planned = progress(&plan, &page);
+        check_undoable(tables, &scope, &planned)?;
+        check_still_private(&gateway, tables, &plan, &scope)?;
+        if dry_run {
+            planned.growth = Some(preview::add_growth(growth, page.growth()));
+            preview::check_writes(&gateway, tables, &scope.target, &planned)?;
+        }
+        // Boxed, to keep the future small.
+        Ok((Box::new(plan), Box::new(scope), page, planned))
+    });
+    let (plan, scope, mut page, planned) = scanned.await?;
+    if dry_run || planned.first_keys.is_empty() {
+        return Ok(planned);
+    }
+    // Logged first, because a page that fails or is cancelled may have changed some keys.
+    let prefix = loggable(service, &scope.prefix);
+    audit!(WARN, "admin.history.restore", %admin, bucket = %scope.bucket.record.name, prefix, at_ms, restores = planned.restored, replaces = planned.replaced, removes = planned.removed, "admin is restoring objects");
+    service
+        .gateway
+        .commit_restore(&scope.bucket, &mut page)
+        .await
+        .map_err(gateway_failed)?;
+    Ok(progress(&plan, &page))
+}
+
+fn check_still_private(
+    gateway: &Gateway,
+    tables: &View,
+    plan: &RestorePlan,
+    scope: &RestoreScope,
+) -> Result<(), Error> {
+    let name = scope.target.record.name.as_str();
+    match consequences::public_through(gateway, tables, &scope.bucket, name)? {
+        Some(cause) if plan.is_public == Some(false) => Err(Error::Refused(format!(
+            "bucket {name} has become public through its {cause} since the preview; check that, and start again"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+fn check_undoable(tables: &View, scope: &RestoreScope, planned: &RestoreProgress) -> Result<(), Error> {
+    if history::record(tables, scope.bucket.id)
+        .map_err(fault)?
+        .window_millis
+        > 0
+    {
+        return Ok(());
+    }
+    if planned.replaced + planned.removed == 0 {
+        return Ok(());
+    }
+    let why = lookup::history_is_off(&scope.bucket.record.name);
+    Err(Error::Refused(format!(
+        "replacing or removing objects could not be undone, because {why}"
+    )))
+}
+
+fn progress(plan: &RestorePlan, page: &RestorePage) -> RestoreProgress {
+    let mut progress = RestoreProgress::default();
+    progress.next = page.next.as_ref().map(|key| key.as_str().to_owned());
+    progress.noncurrent_left_out = page.noncurrent_left_out;
+    let mut expires_at_once = false;
+    for (key, step) in &page.steps {
+        let (count, action) = match step {
+            Step::Restore(change) if change.replaces.is_some() => (&mut progress.replaced, Some("replace")),
+            Step::Restore(_) => (&mut progress.restored, Some("restore")),
+            Step::Remove(_) => (&mut progress.removed, Some("remove")),
+            Step::Unchanged => (&mut progress.unchanged, None),
+            Step::Overwritten => (&mut progress.overwritten, None),
+            Step::ChangedLater => (&mut progress.changed_later, None),
+            Step::Skipped(reason) => {
+                progress.skipped.push(key_note(key, reason));
+                continue;
+            }
+        };
+        *count += 1;
+        if progress.first_keys.len() < FIRST_KEYS {
+            progress
+                .first_keys
+                .extend(action.map(|action| key_note(key, action)));
+        }
+        if let Step::Restore(change) = step {
+            progress.bytes += change.size;
+            progress.made_private += u64::from(change.drops_acl);
+            progress.expiring += u64::from(change.expires);
+            progress.public_by_acl += u64::from(change.is_public);
+            progress.key_unusable += u64::from(change.is_key_unusable);
+            expires_at_once |= change.expires_at_once;
+        }
+    }
+    if progress.public_by_acl > 0 {
+        progress.warnings.push(consequences::public_acl_warning(plan));
+    }
+    if expires_at_once {
+        progress.warnings.push(consequences::expiry_warning(plan));
+    }
+    progress.warnings.extend(page.warnings.iter().cloned());
+    progress
+}
+
+/// A whole second that is after every earlier change and not after any later one. It goes by the time in the log,
+/// from which this node's clock may differ.
+pub(super) async fn next_second(service: &AdminService, plan: RestorePlan) -> Result<HistoryTime, Error> {
+    service.query(|tables| require(tables, Feature::History)).await?;
+    let bucket = BucketId(plan.bucket_id);
+    if !plan.until_position.is_empty() {
+        service.query(move |tables| until_position(tables, &plan)).await?;
+    }
+    let mut second = None;
+    for _ in 0..CLOCK_ATTEMPTS {
+        // Only a command advances that time. This one does at most what the `history` job is about to do.
+        execute(service, bucket, HistoryChange::FollowDefault).await?;
+        let now = service
+            .query(|tables| queries::clock(tables).map_err(fault))
+            .await?;
+        let mut time = HistoryTime::default();
+        time.time_ms = *second.get_or_insert((now.seconds() + 1) * 1000);
+        if now.0 >= time.time_ms {
+            return Ok(time);
+        }
+        tokio::time::sleep(Duration::from_millis(time.time_ms - now.0)).await;
+    }
+    Err(Error::Unavailable(
+        "cluster time is not advancing; `holdfast admin status` shows which clocks are wrong".to_owned(),
+    ))
+}

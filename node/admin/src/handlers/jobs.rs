@@ -1,0 +1,225 @@
+//! `jobs`: combines the pause flags in the replicated state with the leader's job reports.
+
+use api_admin::port as admin;
+use api_admin::port::{Admin, ControlJob, Error, Hold, JobAction};
+use node_common::audit;
+use node_common::findings::{Code, Finding};
+use node_storage::jobs::{AfterRecovery, HELD_AFTER_RECOVERY, JobId};
+use node_storage::node_report::JobReport;
+use raft_machine::{ReadTables, queries};
+use raft_types::commands::JobChange;
+use raft_types::current::{Feature, Outcome};
+use raft_types::records::BackendState;
+use raft_types::{BackendId, NodeId};
+
+use crate::base::service::{AdminService, by_node, fault, name_of, no_outcome, require};
+
+impl AdminService {
+    pub(crate) async fn jobs(&self) -> Result<Vec<admin::Job>, Error> {
+        let mut jobs = self.some_jobs(&JobId::ALL).await?;
+        let held = self.held_jobs(&self.metadata.local())?;
+        for job in &mut jobs {
+            if held.contains_key(job.name.as_str())
+                && job.held.iter().all(|hold| hold.reason != HELD_AFTER_RECOVERY)
+            {
+                job.held.push(Hold {
+                    reason: HELD_AFTER_RECOVERY.to_owned(),
+                    ..Hold::default()
+                });
+            }
+        }
+        Ok(jobs)
+    }
+
+    /// The work that these jobs have deferred, each reason prefixed with the job name.
+    pub(crate) async fn held_by(&self, jobs: &'static [JobId]) -> Result<Vec<Hold>, Error> {
+        let mut all = Vec::new();
+        for job in self.some_jobs(jobs).await? {
+            let paused = job.paused.map(|why| Hold {
+                reason: format!("paused, {why}"),
+                ..Hold::default()
+            });
+            all.extend(paused.into_iter().chain(job.held).map(|hold| Hold {
+                reason: format!("{}: {}", job.name, hold.reason),
+                ..hold
+            }));
+        }
+        Ok(all)
+    }
+
+    async fn some_jobs(&self, jobs: &'static [JobId]) -> Result<Vec<admin::Job>, Error> {
+        let overview = self.overview().await?;
+        let leader = overview.leader;
+        let reports = if leader == self.agreement.node {
+            self.local_status.job_status.reports()
+        } else {
+            let nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
+            let received = by_node(&nodes, &overview.reports).remove(&leader);
+            received
+                .map(|received| received.report.about.jobs)
+                .unwrap_or_default()
+        };
+        self.query(move |tables| {
+            jobs.iter()
+                .map(|job| describe(tables, *job, leader, &reports))
+                .collect()
+        })
+        .await
+    }
+
+    pub(crate) async fn control_job(&self, admin: &Admin, request: ControlJob) -> Result<(), Error> {
+        let ControlJob { job: name, action } = request;
+        let row = name.clone();
+        let is_paused = self
+            .query(move |tables| queries::job(tables, &row).map_err(fault))
+            .await?
+            .paused;
+        match (action, self.held_jobs(&self.metadata.local())?.get(name.as_str())) {
+            // Resuming a paused job does not approve its held work.
+            (JobAction::Resume, Some(_)) if !is_paused => {
+                self.resume_held(admin, std::slice::from_ref(&name)).await?;
+                if JobId::ALL.iter().all(|job| job.name() != name) {
+                    return Ok(());
+                }
+            }
+            (JobAction::Run, Some(AfterRecovery::Held)) => {
+                return Err(Error::Refused(format!("job {name} is {HELD_AFTER_RECOVERY}")));
+            }
+            _ => {}
+        }
+        if name == node_cluster::backup::position::JOB {
+            return self.request_snapshot(admin, action).await;
+        }
+        let job = JobId::ALL
+            .into_iter()
+            .find(|job| job.name() == name)
+            .ok_or_else(|| {
+                let known = JobId::ALL.map(JobId::name).join(", ");
+                Error::NotFound(format!("unknown job {name}; valid jobs are {known}"))
+            })?;
+        let encrypts = self.keys.encrypts_all();
+        if action == JobAction::Run
+            && job
+                == if encrypts {
+                    JobId::DecryptExisting
+                } else {
+                    JobId::EncryptExisting
+                }
+        {
+            let why = format!(
+                "{name} requires encryption.enabled: {}; change that and restart every node",
+                !encrypts
+            );
+            return Err(Error::Refused(why));
+        }
+        let record = self.query(move |tables| {
+            require(tables, Feature::JobControl)?;
+            if matches!(
+                job,
+                JobId::Rewrap | JobId::EncryptExisting | JobId::DecryptExisting
+            ) {
+                require(tables, Feature::KeyRotation)?;
+            }
+            queries::job(tables, job.name()).map_err(fault)
+        });
+        let change = match (action, record.await?.paused) {
+            // Keep the original pause reason.
+            (JobAction::Pause, true) => return Ok(()),
+            (JobAction::Pause, false) => JobChange::Pause(format!("asked for by {admin}")),
+            (JobAction::Resume, _) => JobChange::Resume,
+            (JobAction::Run, true) => {
+                return Err(Error::Refused(format!("job {name} is paused: resume it first")));
+            }
+            (JobAction::Run, false) => JobChange::Run,
+            (JobAction::Unknown, _) => {
+                return Err(Error::Invalid(
+                    "this release does not support the requested action".to_owned(),
+                ));
+            }
+        };
+        let verb = change.variant_name();
+        let executed = self.metadata.execute(job.control(change)).await;
+        match executed.map_err(|error| no_outcome(&error))? {
+            Outcome::Done => {
+                audit!(INFO, "admin.job", %admin, job = name, action = verb, "admin sent a job control request");
+                Ok(())
+            }
+            outcome => Err(Error::Internal(format!(
+                "unexpected outcome of ControlJob: {outcome:?}"
+            ))),
+        }
+    }
+}
+
+/// A forgotten pause fills backends or leaves blobs under-replicated, so `status` reports every paused job.
+pub(crate) fn problems(tables: &impl ReadTables) -> Result<Vec<Finding>, Error> {
+    let mut found = Vec::new();
+    for name in JobId::ALL.map(JobId::name) {
+        let record = queries::job(tables, name).map_err(fault)?;
+        found.extend(record.paused.then(|| {
+            let what = format!("job {name} is paused: {}", record.pause_reason);
+            Finding::new(Code::JobPaused, what).about(name)
+        }));
+    }
+    Ok(found)
+}
+
+fn describe(
+    tables: &impl ReadTables,
+    job: JobId,
+    leader: NodeId,
+    reports: &[JobReport],
+) -> Result<admin::Job, Error> {
+    let record = queries::job(tables, job.name()).map_err(fault)?;
+    let mut sum = admin::Job {
+        name: job.name().to_owned(),
+        node: name_of(tables, leader)?,
+        paused: record.paused.then_some(record.pause_reason),
+        ..admin::Job::default()
+    };
+    sum.held
+        .extend(crate::handlers::rebuild::problem(tables)?.map(|problem| Hold {
+            reason: problem.what,
+            ..Hold::default()
+        }));
+    for report in reports.iter().filter(|report| report.job == job.name()) {
+        sum.running |= report.running;
+        sum.passes = sum.passes.max(report.passes);
+        sum.last_pass_ms = sum.last_pass_ms.max(report.last_pass_ms);
+        sum.items += report.items;
+        sum.bytes += report.bytes;
+        let row = report
+            .backend
+            .map(|backend| queries::backend(tables, BackendId(backend)));
+        let row = row.transpose().map_err(fault)?.flatten();
+        // After a removal or a cancelled drain no further pass runs, so the last report is stale.
+        if row.as_ref().is_some_and(|row| {
+            row.state == BackendState::Removed || (job == JobId::Drain && !row.is_to_be_removed())
+        }) {
+            continue;
+        }
+        if let Some(remaining) = report.remaining {
+            *sum.remaining.get_or_insert(0) += remaining;
+        }
+        sum.held.extend(report.held.iter().map(|(reason, items)| Hold {
+            backend: row.as_ref().map(|row| row.name.to_string()),
+            reason: reason.clone(),
+            items: *items,
+        }));
+    }
+    Ok(sum)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The leader may run another release, and a different text would list the hold twice.
+    #[test]
+    fn released_text_marks_a_recovery_hold() {
+        assert_eq!(
+            HELD_AFTER_RECOVERY,
+            "held since a recovery; see `holdfast admin jobs held`"
+        );
+    }
+}

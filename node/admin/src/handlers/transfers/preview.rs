@@ -1,0 +1,149 @@
+//! Looks at the store before a transfer starts: estimates and warnings.
+
+use api_admin::port::Error;
+use api_admin::proto::TransferEstimate;
+use bytes::Bytes;
+use node_backend::meter::housekeeping;
+use node_backend::plain::{ScanPage, ScanQuery};
+use node_storage::jobs::ExpiryScan;
+use node_storage::metadata::ExpiryTime;
+use node_storage::objects::{copied_lock, retried};
+use raft::{Clock, SystemClock};
+use raft_machine::ReadTables;
+use raft_machine::queries::{self, ListEntry, ListQuery, ListStart};
+use raft_types::BucketId;
+
+use super::plan::Plan;
+use super::{PAGE, check_cursor, store_failed};
+use crate::base::service::{AdminService, fault};
+
+const PAGES_ESTIMATED: usize = 10;
+
+impl Plan {
+    async fn scan(&self, service: &AdminService, cursor: &str, limit: usize) -> Result<ScanPage, Error> {
+        let store = service.transfer_store(&self.spec).await?;
+        let query = ScanQuery::new(self.spec.prefix.as_str(), cursor, limit);
+        housekeeping(retried(|| store.scan(&query)))
+            .await
+            .map_err(store_failed)
+    }
+
+    /// What the run would lock, in words.
+    pub(super) fn locks(&self, service: &AdminService) -> Result<Option<String>, Error> {
+        if self.spec.is_export {
+            return Ok(None);
+        }
+        let is_copied = copied_lock::is_current(&service.metadata.local(), self.key.bucket).map_err(fault)?;
+        Ok(node_storage::lock_text::locks_of_copies(
+            self.bucket.lock,
+            is_copied,
+        ))
+    }
+
+    /// Fails for a wrong name or access key, which would otherwise make the job wait. Returns warnings.
+    pub(super) async fn try_store(&self, service: &AdminService) -> Result<Vec<String>, Error> {
+        let rules = ExpiryScan::new(
+            &service.backends.policy().automation,
+            &service.metadata.local(),
+            (self.key.bucket, &self.bucket),
+            Bytes::new(),
+            ExpiryTime::assumed(SystemClock.now().0),
+        );
+        let Some(rules) = rules.map_err(fault)?.filter(|_| !self.spec.is_export) else {
+            self.scan(service, "", 1).await?;
+            return Ok(Vec::new());
+        };
+        let page = self.scan(service, "", PAGE).await?;
+        let (covered, stripped) = self.spec.prefixes();
+        let rule = if page.next.is_some() || self.spec.copies_versions {
+            // What was not listed can be of any age.
+            rules.may_expire(covered, 0, self.spec.copies_versions)
+        } else {
+            page.entries.iter().find_map(|entry| {
+                rules.may_expire(entry.key.strip_prefix(stripped)?, entry.modified_ms, false)
+            })
+        };
+        Ok(Vec::from_iter(rule.map(|rule| {
+            format!(
+                "objects keep their times from {}, so lifecycle rule {rule:?} of bucket {} may expire old ones at once; \
+                 to keep them, run `holdfast admin jobs pause lifecycle` and change the rule",
+                self.spec.store, self.bucket.name
+            )
+        })))
+    }
+
+    pub(super) async fn estimate(
+        &self,
+        service: &AdminService,
+        after: String,
+    ) -> Result<TransferEstimate, Error> {
+        check_cursor(&after)?;
+        if self.spec.is_export {
+            if after.is_empty() {
+                self.scan(service, "", 1).await?;
+            }
+            let bucket = self.key.bucket;
+            return service
+                .query(move |view| estimate_export(&view.for_scan(), bucket, after))
+                .await;
+        }
+        let factor = service.backends.policy().default_factor(&self.bucket.name);
+        let gets = u64::from(self.spec.copies_all || factor > 1);
+        let is_live = queries::has_live_transfers(&service.metadata.local()).map_err(fault)?;
+        let heads = u64::from(self.spec.backend.is_some() || !is_live);
+        let mut estimate = TransferEstimate {
+            next: Some(after),
+            ..Default::default()
+        };
+        for _ in 0..PAGES_ESTIMATED {
+            let Some(cursor) = estimate.next.take() else { break };
+            let page = self.scan(service, &cursor, PAGE).await?;
+            estimate.requests += 1;
+            for entry in page.entries {
+                // Copying a multipart object takes another request, for the size of its parts.
+                let has_parts = entry.tag.is_some_and(|tag| tag.contains('-'));
+                estimate.objects += 1;
+                estimate.bytes = estimate.bytes.saturating_add(entry.size);
+                estimate.requests += heads + gets * (1 + u64::from(has_parts));
+            }
+            estimate.next = page.next;
+        }
+        estimate.copied_bytes = gets * estimate.bytes;
+        Ok(estimate)
+    }
+}
+
+/// Lists the current versions, because the bucket's byte counter includes noncurrent ones.
+fn estimate_export(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    after: String,
+) -> Result<TransferEstimate, Error> {
+    let mut estimate = TransferEstimate {
+        next: Some(after),
+        ..Default::default()
+    };
+    for _ in 0..PAGES_ESTIMATED {
+        let Some(cursor) = estimate.next.take() else { break };
+        let query = ListQuery {
+            bucket,
+            prefix: Bytes::new(),
+            delimiter: Bytes::new(),
+            start: ListStart::from_marker(cursor.into(), b"", b""),
+            limit: PAGE,
+        };
+        let page = queries::list_objects(tables, &query).map_err(fault)?;
+        let mut last_key = None;
+        for entry in page.entries {
+            if let ListEntry::Object(key, object) = entry {
+                estimate.objects += 1;
+                estimate.bytes += object.size;
+                last_key = Some(key);
+            }
+        }
+        estimate.next = page.next.and(last_key).map(|key| key.as_str().to_owned());
+    }
+    estimate.requests = 2 * estimate.objects + (estimate.bytes >> 23);
+    estimate.copied_bytes = estimate.bytes;
+    Ok(estimate)
+}
