@@ -96,10 +96,6 @@ fix: build-deps ## Apply formatting and lint fixes, and regenerate the reference
 	$(CARGO) fmt --all
 	UPDATE_REFERENCE=1 $(PREBUILT) $(CARGO) test --workspace --lib --quiet reference_page
 
-.PHONY: check-api
-check-api: build-deps ## Compare the public Rust API with the releases, or with one commit (FROM)
-	@HOLDFAST_TOOLS="$(CACHE)/tools" $(PREBUILT) .ci/check-api $(FROM)
-
 .PHONY: book
 book: ## Build the manual, and fail on warnings and dead links
 	@HOLDFAST_TOOLS="$(CACHE)/tools" deploy/install-build-deps book

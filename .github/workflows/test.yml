@@ -34,9 +34,8 @@ jobs:
       image: rust:1-bookworm
       options: --privileged --init --shm-size 6g
     steps:
-      # The API check builds earlier commits.
       - uses: actions/checkout@v5
-        with: {persist-credentials: false, fetch-depth: 0}
+        with: {persist-credentials: false}
       - run: git config --global --add safe.directory "$PWD"
       - uses: mamba-org/setup-micromamba@v2
         with: {micromamba-binary-path: /usr/local/bin/micromamba, init-shell: none}
@@ -49,8 +48,6 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt --no-self-update
       - run: .ci/run
       - run: deploy/with-prebuilt .ci/check-dependencies advisories
-      - name: Compare the Rust API with the releases
-        run: make check-api
 
   slow:
     if: inputs.release || (github.event_name == 'push' && github.ref == 'refs/heads/main')

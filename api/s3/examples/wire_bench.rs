@@ -1,6 +1,6 @@
 //! Benchmarks request authentication and body decoding.
 //!
-//! Run with `cargo run --release -p api --example wire_bench`. Prints one table and takes about 20 seconds.
+//! Run with `cargo run --release -p api-s3 --example wire_bench`. Prints one table and takes about 20 seconds.
 
 #![allow(
     clippy::disallowed_methods,

@@ -1,4 +1,4 @@
-//! Helpers of the fuzz targets in `targets/`. Parsers that `api` does not export are reached through [`send`].
+//! Helpers of the fuzz targets in `targets/`. Parsers that `api-s3` does not export are reached through [`send`].
 
 #![allow(clippy::expect_used, reason = "a fuzz target fails by panicking")]
 

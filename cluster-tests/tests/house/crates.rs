@@ -24,7 +24,6 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("raft", &["raft-time", "raft-trace", "raft-types", "raft-machine"]),
     ("api-s3", &["raft-time", "raft-trace", "raft-types"]),
     ("api-admin", &["raft-types"]),
-    ("api", &["api-admin", "api-s3"]),
     ("node-crypto", &["raft-types"]),
     ("node-backend", &["raft-time", "raft-trace", "raft-types"]),
     ("node-planner", &["raft-types", "raft-machine"]),
@@ -149,7 +148,6 @@ const LOWER: &[&str] = &[
 
 /// What tests may import beyond that, and why.
 const MAY_IMPORT_FOR_TESTS: &[(&str, &str, &str)] = &[
-    ("node", "api", "a test imports every released path"),
     (
         "node",
         "cluster-tests",

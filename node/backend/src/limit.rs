@@ -5,7 +5,6 @@ mod queue_time;
 mod tests;
 
 use std::num::NonZeroUsize;
-use std::panic::RefUnwindSafe;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -69,9 +68,6 @@ pub struct Limit<B> {
     /// The signals of the [`preemptible`] work that has taken slots.
     preemptible: Mutex<Vec<Weak<Notify>>>,
 }
-
-// Part of the released API. The mutex does not poison, but any list of signals is valid after a panic.
-impl<B: RefUnwindSafe> RefUnwindSafe for Limit<B> {}
 
 /// The request limits of a backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

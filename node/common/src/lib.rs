@@ -13,7 +13,6 @@ mod automation;
 mod budget;
 mod cipher_time;
 mod classes;
-mod compat;
 mod failure;
 #[doc(hidden)]
 pub mod findings;
@@ -33,7 +32,6 @@ pub use budget::{Billing, Budget, BudgetSettings, Price, UsageFlush};
 pub use cipher_time::CipherTime;
 #[doc(hidden)]
 pub use classes::{ClassDefinition, ClassSettings, CompressionPolicy, CompressionSettings};
-pub use compat::BucketPolicy;
 pub use failure::{Failure, chain};
 pub use maintenance::{
     BackgroundSettings, BucketOverrides, MaintenanceSettings, RebalanceSettings, ScrubMode, ScrubSettings,

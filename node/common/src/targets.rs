@@ -43,10 +43,6 @@ pub struct S3Target {
     pub reserved: BTreeMap<String, Option<String>>,
 }
 
-// The SDK's credentials contain trait objects, but never change. `ClusterSettings` was released unwind safe.
-impl std::panic::UnwindSafe for S3Target {}
-impl std::panic::RefUnwindSafe for S3Target {}
-
 #[derive(Clone, PartialEq)]
 pub struct Broker {
     /// Each is `host:port`.

@@ -1,6 +1,5 @@
 //! Superseded items of release 0.3.0. Each converts and delegates.
 
-pub use node_common::BucketPolicy;
 use raft_types::{Feature, FeatureV2, current};
 
 use crate::ClusterSettings;

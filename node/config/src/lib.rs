@@ -41,7 +41,6 @@ mod text;
 pub mod tls;
 mod values;
 
-pub use compat::BucketPolicy;
 pub use load::document::data_dir;
 #[doc(hidden)]
 pub use load::file_edit::FileEdit;

@@ -8,7 +8,6 @@
     allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
 )]
 
-mod compat;
 pub mod http;
 pub mod lifecycle;
 pub mod peers;

@@ -23,8 +23,6 @@ mod start;
 #[cfg(test)]
 mod tests;
 
-pub use node_recovery::incarnation::other_members::{LifeSign, Other, Others};
-pub use node_recovery::incarnation::{NewLifeError, Recovery, Restore};
 pub(crate) use pass_through::PassThroughAssembly;
 pub use running::RunningNode;
 pub(crate) use sizes::Sizes;

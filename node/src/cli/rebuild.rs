@@ -8,6 +8,7 @@ use node_cluster::backup::fetch::Fetched;
 use node_cluster::backup::lineage::Lineage;
 use node_config::{Config, NodeConfig};
 use node_recovery::destination::{Destination, replaced_folders};
+use node_recovery::incarnation::Restore;
 use node_recovery::rebuild::draft::Draft;
 use node_recovery::rebuild::{
     Choices, Forks, Progress, RebuildError, Rebuilt, Summary, Unencrypted, later_writes, offline,
@@ -24,7 +25,6 @@ use super::recover::{
     IncarnationError, automatic_backup, finish, lineage_of, load, print_time, runtime, warn,
 };
 use super::{CommandError, print_line};
-use crate::assembly::Restore;
 
 /// Below feature level 11, an unset `backup.enabled` means off, so the backups may be of any age.
 const LEFTOVER_BACKUPS: &str = "the automatic backups are not used: they are from below feature level 11, where this \

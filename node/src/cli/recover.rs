@@ -9,7 +9,8 @@ use node_cluster::backup::fetch::{Fetched, fetch};
 use node_cluster::backup::lineage::Lineage;
 use node_config::{Config, Loader, NodeConfig, PeerConfig, Problems};
 use node_recovery::destination::Destination;
-use node_recovery::incarnation::NewLifeError;
+use node_recovery::incarnation::other_members::{LifeSign, Others};
+use node_recovery::incarnation::{NewLifeError, Recovery, Restore};
 use node_recovery::rebuild::RebuildError;
 use node_recovery::rebuild::draft::Draft;
 use node_recovery::restore::{Loss, Report, list_absent, list_unshared};
@@ -20,7 +21,6 @@ use raft_machine::feed;
 use raft_types::{IncarnationCounter, MillisUtc, NodeName};
 
 use super::{CommandError, print_line};
-use crate::assembly::{LifeSign, Others, Recovery, Restore};
 
 /// Failure to start a new incarnation.
 #[derive(Debug, thiserror::Error)]

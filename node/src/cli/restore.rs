@@ -8,6 +8,7 @@ use node_cluster::backup::lineage::Lineage;
 use node_common::human::{moment, printable, span};
 use node_config::Config;
 use node_recovery::destination::{Destination, read_folder};
+use node_recovery::incarnation::Restore;
 use node_recovery::incarnation::open_folder;
 use node_recovery::rebuild::RebuildError;
 use node_recovery::restore::{Report, Staged, Totals, list_unshared};
@@ -20,7 +21,6 @@ use super::recover::{
     IncarnationError, automatic_backup, finish, lineage_of, load, print_time, runtime, time_of, warn,
 };
 use super::{CommandError, print_line};
-use crate::assembly::Restore;
 
 const STALE: &str = "this may not be the newest state, so nothing was changed; remove the cause of the warnings, or \
     pass --accept-stale. While the cluster runs, `holdfast admin jobs run backup` replaces damaged backups";

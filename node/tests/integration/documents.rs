@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
-use node::lifecycle::Lifecycle;
+use node_server::lifecycle::Lifecycle;
 use tempfile::TempDir;
 
 use crate::support::Running;
@@ -274,9 +274,9 @@ async fn recovery_guide_yields_a_working_cluster() {
 
     // A node that runs, and a backup of it.
     let assembly = node::assembly::NodeAssembly {
-        observer: node::telemetry::RequestLog::new(),
+        observer: node_server::telemetry::RequestLog::new(),
     };
-    let loaded = node::config::Loader::new().file(&config).load().unwrap();
+    let loaded = node_config::Loader::new().file(&config).load().unwrap();
     let (_, running) = assembly.start(loaded.config).await.unwrap();
     let pieces: Vec<_> = running
         .backup()

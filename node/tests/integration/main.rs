@@ -15,7 +15,6 @@ mod deny_matrix;
 mod documents;
 mod entry_point;
 mod pki;
-mod released_paths;
 mod serving;
 mod standalone;
 mod standalone_protection;

@@ -28,9 +28,6 @@ struct Folder {
     are_rows_verified: Mutex<bool>,
 }
 
-// The public `StateCopy` must stay unwind safe. A panic during the scan leaves the rows unverified.
-impl std::panic::RefUnwindSafe for Folder {}
-
 /// How closely a snapshot is looked at.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verify {

@@ -1,7 +1,6 @@
 //! A resource of which one user gets at most three quarters.
 
 use std::collections::HashMap;
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -17,10 +16,6 @@ pub struct Shares {
     /// Permits and waiters keep a user's semaphore alive.
     users: Mutex<HashMap<Arc<str>, Weak<Semaphore>>>,
 }
-
-// Released types contain this one. The mutex does not poison, but the map is valid after a panic.
-impl UnwindSafe for Shares {}
-impl RefUnwindSafe for Shares {}
 
 /// Returns its units when dropped.
 #[derive(Debug)]

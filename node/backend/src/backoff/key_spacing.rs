@@ -1,7 +1,6 @@
 //! Spaces the writes of one key. Cloudflare R2 and Google Cloud Storage accept one per second.
 
 use std::collections::HashMap;
-use std::panic::UnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,9 +21,6 @@ type NextWrite = Arc<AsyncMutex<Instant>>;
 /// The keys that were written in the last interval. Attempts are not tracked, because each is written once.
 #[derive(Debug, Default)]
 pub(super) struct KeySpacing(Mutex<HashMap<BackendKey, NextWrite>>);
-
-// The released type `Backoff` is unwind safe. A panic during a write releases the key's lock and leaves a valid time.
-impl UnwindSafe for KeySpacing {}
 
 impl KeySpacing {
     /// Calls `put` once the interval has passed since the end of the key's last write.

@@ -14,8 +14,7 @@ use crate::schema::tree::{Origin, Section, Value};
 use crate::schema::{Form, RootKeys, Scope};
 use crate::settings::managed::{FileSource, SavedCluster};
 use crate::{
-    ClusterSettings, Config, JoinConfig, NodeConfig, PeerConfig, Problem, Problems, Secret, TokenSource,
-    Warning,
+    ClusterSettings, Config, JoinConfig, PeerConfig, Problem, Problems, Secret, TokenSource, Warning,
 };
 
 /// Completes `config` from `cluster.settings_file`, and records what its own file sets.
@@ -38,7 +37,7 @@ pub(super) fn complete(
         data_dir_warning: crate::build::data_dir_warning(tree),
         is_standalone,
         variables,
-        ..deprecated_copies(&config.node)
+        ..FileSource::default()
     };
     if let Some(path) = &file.settings_file
         && let Some(cluster) = &mut config.node.cluster
@@ -115,25 +114,6 @@ fn offline_settings(file: &FileSource) -> Result<(ClusterSettings, Option<Proble
         .reconcile(&current)
         .map_or(current, |(settings, _)| settings);
     Ok((settings, Some(problems)))
-}
-
-#[allow(deprecated, reason = "callers of release 0.4.0 can read these fields")]
-fn deprecated_copies(node: &NodeConfig) -> FileSource {
-    let settings = node.settings();
-    FileSource {
-        block_cache_size: Some(settings.block_cache_size),
-        max_round_trip: Some(settings.max_round_trip.unwrap_or_default()),
-        digest_interval: Some(settings.digest_interval.unwrap_or_default()),
-        gateway_prefix: settings.gateway_prefix.clone(),
-        header_v2: settings.header_v2,
-        website_addr: settings.website_addr.clone(),
-        website_domain: settings.website_domain.clone(),
-        uses_discovery: node
-            .cluster
-            .as_ref()
-            .is_some_and(|cluster| cluster.discovery.is_some()),
-        ..FileSource::default()
-    }
 }
 
 /// The node keys that the file sets. Recovery kits and invitations find earlier master keys only under

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 use std::{fmt, io};
 
 use node_crypto::{ClusterSecret, Purpose};
@@ -63,22 +62,6 @@ pub struct FileSource {
     pub is_demo: bool,
     /// The names of the environment variables that the file refers to.
     pub variables: BTreeSet<String>,
-    #[deprecated(note = "use `NodeConfig::settings`")]
-    pub block_cache_size: Option<usize>,
-    #[deprecated(note = "use `NodeConfig::settings`")]
-    pub max_round_trip: Option<Duration>,
-    #[deprecated(note = "use `NodeConfig::settings`")]
-    pub digest_interval: Option<Duration>,
-    #[deprecated(note = "use `NodeConfig::settings`")]
-    pub gateway_prefix: Option<String>,
-    #[deprecated(note = "use `NodeConfig::settings`")]
-    pub header_v2: bool,
-    #[deprecated(note = "use `NodeConfig::settings`")]
-    pub website_addr: Option<crate::ListenAddr>,
-    #[deprecated(note = "use `NodeConfig::settings`")]
-    pub website_domain: Option<String>,
-    #[deprecated(note = "use `ClusterConfig::discovery`")]
-    pub uses_discovery: bool,
 }
 
 impl fmt::Debug for FileSource {

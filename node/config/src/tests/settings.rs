@@ -301,15 +301,6 @@ fn node_settings_survive_replaced_cluster_settings() {
 }
 
 #[test]
-#[allow(deprecated, reason = "tests the fields of release 0.4.0")]
-fn deprecated_fields_still_have_the_node_keys() {
-    let file = minimal(NODE_KEYS).config.cluster.file;
-    assert!(file.header_v2);
-    assert_eq!(file.website_domain.as_deref(), Some("pages.test"));
-    assert_eq!(file.block_cache_size, Some(96 << 20));
-}
-
-#[test]
 fn a_scrub_period_without_an_interval_runs_daily() {
     for (keys, minutes) in [
         ("scrubber_mode: full", Some(24 * 60)),

@@ -13,10 +13,6 @@ use raft_types::BackendName;
 #[derive(Clone, Debug, Default)]
 pub struct BackendSecrets(Arc<ArcSwap<BTreeMap<BackendName, Connection>>>);
 
-// Updates replace the whole map, so a panic cannot leave it half changed. `ClusterSettings` was released unwind safe.
-impl std::panic::UnwindSafe for BackendSecrets {}
-impl std::panic::RefUnwindSafe for BackendSecrets {}
-
 /// The `credential_source` key of a backend.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CredentialSource {

@@ -39,5 +39,3 @@ pub use listener::{INVITED, ListenerLimits, PeerListener, ProvenListener};
 pub use node_config::tls::credentials::{Credentials, PeerFiles, PeerTls};
 pub use node_config::tls::expiry::Expiry;
 pub use node_config::tls::identity::{AdminName, Identity, IdentityError};
-
-pub use crate::compat::{AdminDoor, Door, PeerDoor};

@@ -1,3 +1,0 @@
-//! Former names of released types.
-
-pub use crate::peers::{AdminCertPolicy as AdminDoor, CertPolicy as Door, PeerCertPolicy as PeerDoor};
