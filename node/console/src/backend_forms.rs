@@ -2,7 +2,6 @@
 
 use api_admin::proto::{BackendEdit, EditedBackend};
 use maud::{Markup, html};
-use node_admin::base::service::fault;
 use node_common::human::bytes;
 use node_config::parse_size;
 use raft_machine::queries;
@@ -156,7 +155,7 @@ pub(crate) fn add_dialog(context: &ConsoleContext<'_>) -> Result<Markup, Problem
     if !is_managed(context)? {
         return Ok(html! { small { (prose(UNMANAGED)) } });
     }
-    let nodes = queries::nodes(&context.tables()).map_err(fault)?;
+    let nodes = queries::nodes(&context.tables())?;
     let names: Vec<_> = nodes
         .iter()
         .map(|(_, node)| (node.name.as_str(), node.name.as_str()))
@@ -171,7 +170,7 @@ pub(crate) fn add_dialog(context: &ConsoleContext<'_>) -> Result<Markup, Problem
         (select("Node", "node", "", &names))
         (input("Directory", "path", "", "An empty directory that exists on that node, and that its service can write to."))
     };
-    let is_second = queries::backends(&context.tables()).map_err(fault)?.len() == 1;
+    let is_second = queries::backends(&context.tables())?.len() == 1;
     let fields = html! {
         (input("Name", "name", "", "It cannot be changed later."))
         (radios("Type", "type", "s3", &TYPES))

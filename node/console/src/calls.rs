@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api_admin::port::{AdminCaller, AdminGateway, Error};
+use api_admin::port::{AdminCaller, AdminGateway};
 use api_admin::proto::backends_server::Backends;
 use api_admin::proto::buckets_server::Buckets;
 use api_admin::proto::classes_server::Classes;
@@ -25,9 +25,10 @@ use api_admin::proto::users_server::Users;
 use api_admin::{port, proto};
 use api_s3::port::Caller;
 use node_admin::Administrator;
+use node_admin::base::error::Error;
 use node_admin::base::roles;
 use node_admin::base::roles::AdminCall;
-use node_admin::base::service::{Seen, fault};
+use node_admin::base::service::Seen;
 use node_admin::handlers::users::Account;
 use node_cluster::settings::managed::LoadedConfig;
 use node_config::ClusterSettings;
@@ -166,7 +167,7 @@ calls! {
     ListShards(blobs: Vec<String>) -> Vec<proto::StoredShard> = |call| call.node.service()?.shards(blobs).await?;
     // From this node's state, which needs no leader.
     ListTokens(_: ()) -> Vec<(raft_types::TokenId, raft_types::records::TokenRecord)> =
-        |call| queries::tokens(&call.node.service()?.metadata.local()).map_err(fault)?;
+        |call| queries::tokens(&call.node.service()?.metadata.local()).map_err(Error::from)?;
 }
 
 impl Services {

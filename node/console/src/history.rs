@@ -10,7 +10,6 @@ use api_admin::proto::CreateSnapshotRequest;
 use api_s3::documents::Permission;
 use api_s3::port::{BucketName, Error};
 use http::StatusCode;
-use node_admin::base::service::fault;
 use node_common::human::span;
 use node_config::parse_duration;
 use raft_machine::{history, queries};
@@ -51,9 +50,9 @@ impl BucketHistory {
     fn read(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Self, Problem> {
         let tables = context.tables();
         let name = raft_types::BucketName::new(bucket.as_str()).map_err(Problem::invalid)?;
-        let found = queries::bucket_by_name(&tables, &name).map_err(fault)?;
+        let found = queries::bucket_by_name(&tables, &name)?;
         let (id, _) = found.ok_or(Error::NoSuchBucket)?;
-        let record = history::record(&tables, id).map_err(fault)?;
+        let record = history::record(&tables, id)?;
         Ok(Self { id, name, record })
     }
 

@@ -2,11 +2,13 @@
 
 pub(crate) mod wording;
 
-use api_admin::port as admin;
 use api_s3::port::{Denial, Error};
 use http::StatusCode;
+use node_admin::base::error as admin;
 use node_admin::base::service::Seen;
 use node_admin::dispatch::http_api::http_status;
+use raft::ExecuteError;
+use raft_machine::Fault;
 use tonic::Status;
 
 /// A failure, worded for the user.
@@ -49,6 +51,18 @@ impl From<Status> for Problem {
 impl From<admin::Error> for Problem {
     fn from(error: admin::Error) -> Self {
         Status::from(error).into()
+    }
+}
+
+impl From<Fault> for Problem {
+    fn from(fault: Fault) -> Self {
+        admin::Error::from(fault).into()
+    }
+}
+
+impl From<ExecuteError> for Problem {
+    fn from(error: ExecuteError) -> Self {
+        admin::Error::from(error).into()
     }
 }
 

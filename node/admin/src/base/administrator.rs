@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use api_admin::port::{ClusterStatus, Error};
+use api_admin::port::ClusterStatus;
 use node_common::findings::{Code, Finding};
 use raft::MetadataHandle;
 
+use crate::base::error::Error;
 use crate::base::service::AdminService;
 use crate::base::watchers::Watchers;
 

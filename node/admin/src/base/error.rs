@@ -1,30 +1,52 @@
-//! The internal error of the handlers whose callers branch on the cause of a refusal.
+//! The error of all admin handlers, and its conversion to a gRPC status.
 //!
-//! The port's [`Error`] and its gRPC codes are released, and cannot tell these causes apart. [`HandlerError`] converts to
-//! both at the edge. A [`Status`] keeps the cause as its source, which the IAM API reads in this process; tonic does
-//! not send a source to clients.
+//! The gRPC codes cannot tell every cause apart. A [`Status`] therefore keeps such a cause as its source, which the IAM
+//! API reads in this process; tonic does not send a source to clients.
 
 use std::error::Error as _;
-use std::fmt;
 use std::sync::Arc;
 
-use api_admin::port::Error;
+use node_server::lifecycle::chain;
+use raft::ExecuteError;
 use raft_machine::Fault;
 use tonic::{Code, Status};
 
-use crate::base::service::fault;
-
-/// Failure of a change to users, groups or policies. Each variant holds the complete message.
-#[derive(Clone, Debug)]
-pub(crate) enum HandlerError {
-    AlreadyExists(String),
-    LimitExceeded(String),
+/// Failure of an admin call. Each variant holds the complete message, which names the affected resource.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The request is invalid.
+    #[error("{0}")]
+    Invalid(String),
+    /// A policy in the request is invalid.
+    #[error("{0}")]
     MalformedPolicy(String),
-    /// The released error says all that callers need.
-    Other(Error),
+    /// The named resource does not exist.
+    #[error("{0}")]
+    NotFound(String),
+    /// The request is unsafe or impossible in the current state. Nothing was changed.
+    #[error("{0}")]
+    Refused(String),
+    /// The user, group or policy to create exists.
+    #[error("{0}")]
+    AlreadyExists(String),
+    /// The change would exceed a limit on users, keys, groups or policies.
+    #[error("{0}")]
+    LimitExceeded(String),
+    /// Conflict with a concurrent change. This call changed nothing.
+    #[error("{0}")]
+    Changed(String),
+    /// Accepted, but not in effect everywhere before the timeout. It may still complete.
+    #[error("{0}")]
+    Late(String),
+    /// There is no leader, or the node is not ready. A change may or may not take effect.
+    #[error("{0}")]
+    Unavailable(String),
+    /// An unexpected error; see the node's log.
+    #[error("{0}")]
+    Internal(String),
 }
 
-impl HandlerError {
+impl Error {
     pub(crate) fn already_exists(entity: &str) -> Self {
         Self::AlreadyExists(format!("{entity} exists already"))
     }
@@ -34,18 +56,9 @@ impl HandlerError {
         Self::LimitExceeded(format!("{fact}, which is the limit; {remedy}"))
     }
 
-    /// The error that a handler in this process converted to `status`.
+    /// The error behind a status from this process, if it says more than the status code.
     pub(crate) fn cause_of(status: &Status) -> Option<&Self> {
         status.source()?.downcast_ref()
-    }
-
-    /// Drops the cause.
-    pub(crate) fn into_released(self) -> Error {
-        match self {
-            Self::AlreadyExists(message) | Self::LimitExceeded(message) => Error::Refused(message),
-            Self::MalformedPolicy(message) => Error::Invalid(message),
-            Self::Other(error) => error,
-        }
     }
 
     /// Converts to a status with the given code, and keeps the cause.
@@ -56,37 +69,33 @@ impl HandlerError {
     }
 }
 
-impl fmt::Display for HandlerError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::AlreadyExists(message) | Self::LimitExceeded(message) | Self::MalformedPolicy(message) => {
-                f.write_str(message)
-            }
-            Self::Other(error) => write!(f, "{error}"),
-        }
+/// Also logs the failure to read the state, because client requests are affected by it too.
+impl From<Fault> for Error {
+    fn from(fault: Fault) -> Self {
+        tracing::error!(error = &fault as &dyn std::error::Error, "admin query failed");
+        Self::Internal(chain(&fault))
     }
 }
 
-impl std::error::Error for HandlerError {}
+/// The outcome of the command is unknown.
+impl From<ExecuteError> for Error {
+    fn from(error: ExecuteError) -> Self {
+        Self::Unavailable(format!("{}; check whether the change took effect", chain(&error)))
+    }
+}
 
-impl From<Error> for HandlerError {
+impl From<Error> for Status {
     fn from(error: Error) -> Self {
-        Self::Other(error)
-    }
-}
-
-impl From<Fault> for HandlerError {
-    fn from(error: Fault) -> Self {
-        Self::Other(fault(error))
-    }
-}
-
-impl From<HandlerError> for Status {
-    fn from(error: HandlerError) -> Self {
-        let released = Self::from(error.clone().into_released());
         match error {
-            HandlerError::Other(_) => released,
-            refusal => refusal.into_status(released.code()),
+            Error::Invalid(message) => Self::invalid_argument(message),
+            Error::NotFound(message) => Self::not_found(message),
+            Error::Refused(message) => Self::failed_precondition(message),
+            Error::Changed(message) => Self::aborted(message),
+            Error::Late(message) => Self::deadline_exceeded(message),
+            Error::Unavailable(message) => Self::unavailable(message),
+            Error::Internal(message) => Self::internal(message),
+            Error::MalformedPolicy(_) => error.into_status(Code::InvalidArgument),
+            Error::AlreadyExists(_) | Error::LimitExceeded(_) => error.into_status(Code::FailedPrecondition),
         }
     }
 }
@@ -96,29 +105,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_get_the_released_codes_and_messages() {
-        for (error, code, message) in [
-            (
-                HandlerError::already_exists("user ann"),
-                Code::FailedPrecondition,
-                "user ann exists already",
-            ),
-            (
-                HandlerError::limit_exceeded("the user has 20 keys", "delete one"),
-                Code::FailedPrecondition,
-                "the user has 20 keys, which is the limit; delete one",
-            ),
-            (
-                HandlerError::MalformedPolicy("bad".to_owned()),
-                Code::InvalidArgument,
-                "bad",
-            ),
-            (Error::NotFound("gone".to_owned()).into(), Code::NotFound, "gone"),
-        ] {
-            let response = Status::from(error).into_http::<()>();
+    fn clients_get_the_code_and_the_message() {
+        let variants = [
+            (Error::Invalid as fn(String) -> Error, Code::InvalidArgument),
+            (Error::MalformedPolicy, Code::InvalidArgument),
+            (Error::NotFound, Code::NotFound),
+            (Error::Refused, Code::FailedPrecondition),
+            (Error::AlreadyExists, Code::FailedPrecondition),
+            (Error::LimitExceeded, Code::FailedPrecondition),
+            (Error::Changed, Code::Aborted),
+            (Error::Late, Code::DeadlineExceeded),
+            (Error::Unavailable, Code::Unavailable),
+            (Error::Internal, Code::Internal),
+        ];
+        for (variant, code) in variants {
+            let response = Status::from(variant("why".to_owned())).into_http::<()>();
             let received = Status::from_header_map(response.headers()).unwrap();
-            assert_eq!((received.code(), received.message()), (code, message));
+            assert_eq!((received.code(), received.message()), (code, "why"));
             assert!(received.source().is_none());
         }
+    }
+
+    #[test]
+    fn refusals_name_their_cause() {
+        assert_eq!(
+            Error::already_exists("user ann").to_string(),
+            "user ann exists already"
+        );
+        assert_eq!(
+            Error::limit_exceeded("the user has 20 keys", "delete one").to_string(),
+            "the user has 20 keys, which is the limit; delete one"
+        );
     }
 }

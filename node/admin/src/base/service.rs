@@ -4,18 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::port::Error;
 use node_cluster::backup::Backup;
 use node_cluster::settings::agreement::Agreement;
 use node_common::findings::Finding;
-use node_server::lifecycle::chain;
 use node_storage::jobs::LocalNodeStatus;
 use node_storage::keys::BucketKeys;
 use node_storage::metadata::Metadata;
 use node_storage::node_report::{NodeReport, read_refusals};
 use node_storage::replicas::{Backends, BlobReader};
-use raft::{ExecuteError, Member, Overview, Report, View};
-use raft_machine::{Fault, ReadTables, queries};
+use raft::{Member, Overview, Report, View};
+use raft_machine::{ReadTables, queries};
 use raft_types::current::Feature;
 use raft_types::records::{BackendRecord, Identity, NodeRecord};
 use raft_types::{BackendId, BackendName, NodeId};
@@ -23,6 +21,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::base::census::CensusReader;
+use crate::base::error::Error;
 
 /// Timeout for one query of the metadata disk.
 const LONGEST_QUERY: Duration = Duration::from_secs(30);
@@ -124,7 +123,7 @@ impl AdminService {
 
     /// The latest report of each node; empty if no leader responds.
     pub(crate) async fn latest_reports(&self) -> Result<BTreeMap<NodeId, ReceivedReport>, Error> {
-        let nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
+        let nodes = queries::nodes(&self.metadata.local())?;
         let overview = self.overview().await;
         Ok(overview.map_or_else(|_| BTreeMap::new(), |overview| by_node(&nodes, &overview.reports)))
     }
@@ -162,7 +161,7 @@ pub fn no_leader() -> Error {
 
 /// Refuses what nodes of an earlier release could not apply.
 pub fn require(tables: &impl ReadTables, feature: Feature) -> Result<(), Error> {
-    if queries::has_feature(tables, feature).map_err(fault)? {
+    if queries::has_feature(tables, feature)? {
         return Ok(());
     }
     Err(level_needed(feature.since()))
@@ -180,13 +179,13 @@ pub(crate) fn backend_named(
     name: &str,
 ) -> Result<(BackendId, BackendRecord), Error> {
     let name = BackendName::new(name).map_err(|error| Error::Invalid(error.to_string()))?;
-    let found = queries::backend_by_name(tables, &name).map_err(fault)?;
+    let found = queries::backend_by_name(tables, &name)?;
     found.ok_or_else(|| Error::NotFound(format!("there is no backend {name}, or it was removed")))
 }
 
 /// The name of a node, even a removed one.
 pub(crate) fn name_of(tables: &impl ReadTables, node: NodeId) -> Result<String, Error> {
-    let record = queries::node(tables, node).map_err(fault)?;
+    let record = queries::node(tables, node)?;
     Ok(record.map_or_else(
         || format!("node {node}, which was removed"),
         |record| record.name.to_string(),
@@ -195,17 +194,6 @@ pub(crate) fn name_of(tables: &impl ReadTables, node: NodeId) -> Result<String, 
 
 pub(crate) fn invalid(why: impl ToString) -> Error {
     Error::Invalid(why.to_string())
-}
-
-/// Logs and converts a failure to read the state. Client requests are affected by it too.
-pub fn fault(fault: Fault) -> Error {
-    tracing::error!(error = &fault as &dyn std::error::Error, "admin query failed");
-    Error::Internal(chain(&fault))
-}
-
-/// Converts the error of a command whose outcome is unknown.
-pub fn no_outcome(error: &ExecuteError) -> Error {
-    Error::Unavailable(format!("{}; check whether the change took effect", chain(error)))
 }
 
 /// The revision of the setting that a console form was filled in from. It travels as an extension of the request,

@@ -1,18 +1,17 @@
 //! Warns of new rights that match nothing or look mistyped. They are accepted, because they may precede their buckets.
 
-use api_admin::port::Error;
 use api_admin::proto::{EntityChange, UserChange};
 use api_s3::documents::SessionPolicy;
 use node_cluster::warnings;
 use node_config::split_scope;
 use raft_machine::queries;
 
-use crate::base::error::HandlerError;
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 impl AdminService {
     /// Fails only for a policy that tests an id which no request has.
-    pub(crate) async fn review_rights(&self, change: &EntityChange) -> Result<(), HandlerError> {
+    pub(crate) async fn review_rights(&self, change: &EntityChange) -> Result<(), Error> {
         let mut paths = Vec::from_iter(change.grant.iter().map(|grant| grant.place.clone()));
         warnings::add(paths.iter().filter_map(|place| prefix_warning(place)));
         let users = self.gateway.parts.access.policy();
@@ -30,7 +29,7 @@ impl AdminService {
             let policy = parsed.as_policy();
             policy
                 .check_user_ids(has_user)
-                .map_err(|error| HandlerError::MalformedPolicy(error.message))?;
+                .map_err(|error| Error::MalformedPolicy(error.message))?;
             warnings::add(policy.warnings(has_user));
             paths.extend(policy.resource_paths().cloned());
         }
@@ -50,7 +49,7 @@ impl AdminService {
             return Ok(());
         }
         let buckets = self
-            .query(|tables| queries::buckets_after(tables, None, usize::MAX).map_err(fault))
+            .query(|tables| Ok(queries::buckets_after(tables, None, usize::MAX)?))
             .await?;
         let stored = Vec::from_iter(buckets.iter().map(|(_, bucket)| bucket.name.to_string()));
         let passed = &self.gateway.parts.limits.pass_through_buckets;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::port::{Admin, BackendAction, ChangeBackend, Error};
+use api_admin::port::{Admin, BackendAction, ChangeBackend};
 use node_backend::identity::Verdict;
 use node_cluster::attachment::open::enter_backend;
 use node_cluster::backup::position::Position;
@@ -19,7 +19,8 @@ use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::records::{BackendCounters, BackendRecord, BackendState, DrainGoal};
 use tokio::time::timeout;
 
-use crate::base::service::{AdminService, backend_named, fault, is_recent, name_of, no_outcome, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, backend_named, is_recent, name_of, require};
 use crate::handlers::drain_capacity::{Shortfall, shortfall};
 use crate::handlers::space_use::SpaceUse;
 
@@ -61,7 +62,7 @@ impl AdminService {
         self.query(move |tables| {
             require(tables, Feature::Drains)?;
             let (id, row) = backend_named(tables, &name)?;
-            let holds = queries::backend_counters(tables, id).map_err(fault)?;
+            let holds = queries::backend_counters(tables, id)?;
             Ok(Named { id, row, holds })
         })
         .await
@@ -89,11 +90,9 @@ impl AdminService {
             let backs_up = self.backup_config().enabled;
             let is_needed = backend.holds.replicas > 0
                 || self.metadata.handle().has_diverged_node()
-                || (backs_up && Position::read(&view).map_err(fault)?.needs(backend.id))
-                || queries::external_on(&view, backend.id).map_err(fault)? > 0
-                || queries::keyring(&view)
-                    .map_err(fault)?
-                    .is_some_and(|keyring| keyring.backends == [backend.id]);
+                || (backs_up && Position::read(&view)?.needs(backend.id))
+                || queries::external_on(&view, backend.id)? > 0
+                || queries::keyring(&view)?.is_some_and(|keyring| keyring.backends == [backend.id]);
             if is_needed || !backend.row.is_to_be_removed() || backend.row.is_abandoned() {
                 break;
             }
@@ -193,7 +192,7 @@ impl AdminService {
         for missing in sample.missing {
             // A rejection means that the replica was deleted meanwhile, which is fine.
             let marked = self.metadata.execute(Command::MarkSuspect(missing)).await;
-            marked.map_err(|error| no_outcome(&error))?;
+            marked?;
         }
         if !request_recheck(&self.metadata, &backend.row.name).await {
             return Err(Error::Unavailable(
@@ -223,17 +222,14 @@ impl AdminService {
 
     /// Refuses a drain that would end the off-site copy, or make writes miss their required machines or zones.
     fn check_spread(&self, backend: &Named) -> Result<(), Error> {
-        if queries::settings(&self.metadata.local())
-            .map_err(fault)?
-            .is_none()
-        {
+        if queries::settings(&self.metadata.local())?.is_none() {
             return Ok(());
         }
         let settings = self.current_settings()?;
         if settings.offsite.as_ref() == Some(&backend.row.name) {
             return Err(backend.refuse("holds the off-site copy; change replication.offsite first"));
         }
-        let mut staying = queries::backends(&self.metadata.local()).map_err(fault)?;
+        let mut staying = queries::backends(&self.metadata.local())?;
         staying.retain(|(id, row)| *id != backend.id && row.state == BackendState::Active);
         match settings.unmet_spread(|name| staying.iter().any(|(_, row)| row.name == *name)) {
             Some(why) => Err(backend.refuse(&format!(
@@ -246,7 +242,7 @@ impl AdminService {
     /// Refuses a drain that would leave a bucket with its own policy too few backends.
     fn check_buckets(&self, backend: &Named) -> Result<(), Error> {
         let policy = self.backends.policy();
-        let mut staying = queries::backends(&self.metadata.local()).map_err(fault)?;
+        let mut staying = queries::backends(&self.metadata.local())?;
         staying.retain(|(id, row)| *id != backend.id && row.state == BackendState::Active);
         for (bucket, own) in &policy.buckets {
             let factor = own.factor.unwrap_or(policy.replication.factor) as usize;
@@ -266,8 +262,8 @@ impl AdminService {
         let policy = self.backends.policy();
         let view = self.metadata.local();
         let mut active = Vec::new();
-        for candidate in self.backends.candidates(&view).map_err(fault)? {
-            let row = queries::backend(&view, candidate.backend).map_err(fault)?;
+        for candidate in self.backends.candidates(&view)? {
+            let row = queries::backend(&view, candidate.backend)?;
             let row = row.filter(|row| row.state == BackendState::Active);
             active.extend(row.map(|row| (row.name, candidate.domain)));
         }
@@ -299,13 +295,11 @@ impl AdminService {
         let mut needed = 0_u64;
         let mut all = 0_u64;
         let mut staying = Vec::new();
-        for other in self.backends.candidates(&view).map_err(fault)? {
+        for other in self.backends.candidates(&view)? {
             if other.is_offsite() {
                 continue;
             }
-            let stored = queries::backend_counters(&view, other.backend)
-                .map_err(fault)?
-                .stored_bytes;
+            let stored = queries::backend_counters(&view, other.backend)?.stored_bytes;
             all += stored;
             if other.backend == backend.id || other.state == BackendState::Draining {
                 needed += stored;
@@ -340,7 +334,7 @@ impl AdminService {
     async fn check_capacity_per_blob(&self, backend: &Named) -> Result<(), Error> {
         let id = backend.id;
         let backends = Arc::clone(&self.backends);
-        let query = self.query(move |view| shortfall(view, &backends, id).map_err(fault));
+        let query = self.query(move |view| Ok(shortfall(view, &backends, id)?));
         let Some(Shortfall { needed, free }) = query.await? else {
             return Ok(());
         };
@@ -354,12 +348,12 @@ impl AdminService {
     /// What could be freed to let a drain fit.
     fn space_remedies(&self, leaving: &Named) -> Result<String, Error> {
         let view = self.metadata.local();
-        let backends = self.backends.survey(&view).map_err(fault)?;
+        let backends = self.backends.survey(&view)?;
         let staying = backends
             .iter()
             .filter(|other| other.id != leaving.id && other.is_open());
         let garbage = staying.map(|other| other.reclaimable()).sum();
-        Ok(SpaceUse::read(&view).map_err(fault)?.remedies(garbage))
+        Ok(SpaceUse::read(&view)?.remedies(garbage))
     }
 
     async fn cancel(&self, backend: &Named) -> Result<(), Error> {
@@ -453,7 +447,7 @@ impl AdminService {
             goal,
             keep,
         });
-        match self.metadata.execute(drain).await.map_err(|error| no_outcome(&error))? {
+        match self.metadata.execute(drain).await? {
             Outcome::Rejected(Rejection::TooFewBackends) => Err(backend.refuse(&format!(
                 "is needed: the replication factor cannot be met with fewer than {keep} other active backends; \
                  add one, or lower replication.factor"
@@ -469,12 +463,7 @@ impl AdminService {
             from: backend.row.state,
             to,
         });
-        match self
-            .metadata
-            .execute(set)
-            .await
-            .map_err(|error| no_outcome(&error))?
-        {
+        match self.metadata.execute(set).await? {
             Outcome::Rejected(Rejection::BackendClosed(_)) => {
                 Err(backend.refuse("was abandoned or has had its final sweep, which cannot be undone"))
             }

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use api_admin::port::{ApplyMode, Error};
+use api_admin::port::ApplyMode;
 use node_backend::BodyMemory;
 use node_backend::identity::Found;
 use node_cluster::attachment::access::BackendAccess;
@@ -23,7 +23,8 @@ use raft_machine::queries;
 use raft_types::records::{BackendState, Counts, Resource};
 use raft_types::{BackendName, NodeName};
 
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 /// More requests of each kind than a trial sends, with the capability probe before its write.
 const TRIAL_REQUESTS: u64 = 20;
@@ -72,7 +73,7 @@ impl AdminService {
         if class.is_none() || class == old.provider_classes.get(name) {
             return Ok(false);
         }
-        let row = queries::backend_by_name(&self.metadata.local(), name).map_err(fault)?;
+        let row = queries::backend_by_name(&self.metadata.local(), name)?;
         Ok(row.is_some_and(|(id, row)| row.state.takes_replicas() && self.backends.is_usable(id)))
     }
 
@@ -123,7 +124,7 @@ impl AdminService {
         mode: ApplyMode,
     ) -> Result<(), Error> {
         let name = &backend.name;
-        let row = queries::backend_by_name(&self.metadata.local(), name).map_err(fault)?;
+        let row = queries::backend_by_name(&self.metadata.local(), name)?;
         let row = row.filter(|(_, row)| row.state.takes_replicas());
         if let BackendKind::Node { node, path } = &backend.kind
             && let Some(directory) = self.try_directory(node, path).await?
@@ -146,7 +147,7 @@ impl AdminService {
         }
         let own = self.config.lock().node.name.clone();
         if let Some(owner) = backend.node().filter(|owner| **owner != own) {
-            let is_running = match queries::node_by_name(&self.metadata.local(), owner).map_err(fault)? {
+            let is_running = match queries::node_by_name(&self.metadata.local(), owner)? {
                 Some((node, _)) => self.is_running(node).await?,
                 None => false,
             };
@@ -238,7 +239,7 @@ impl AdminService {
             Found::Missing => return Ok(()),
             Found::Unreadable => "an object .holdfast/identity that is not valid".to_owned(),
             Found::Identity(identity) => {
-                let rows = queries::backends(&self.metadata.local()).map_err(fault)?;
+                let rows = queries::backends(&self.metadata.local())?;
                 match rows.iter().find(|(_, row)| row.nonce == identity.nonce) {
                     Some((_, row)) if row.state == BackendState::Removed => {
                         format!("what the removed backend {} has left", row.name)

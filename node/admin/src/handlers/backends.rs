@@ -2,20 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use api_admin::port::{Backend, BackendState, Error};
+use api_admin::port::{Backend, BackendState};
 use node_storage::replicas::Backends;
 use raft_machine::{ReadTables, queries};
 use raft_types::records::{self, BackendRecord};
 use raft_types::{BackendId, NodeId};
 
-use crate::base::service::{AdminService, ReceivedReport, fault, is_recent, name_of};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, ReceivedReport, is_recent, name_of};
 
 impl AdminService {
     pub(crate) async fn backends(&self) -> Result<Vec<Backend>, Error> {
         let received = self.latest_reports().await?;
         let backends = self.backends.clone();
         self.query(move |tables| {
-            let rows = queries::backends(tables).map_err(fault)?;
+            let rows = queries::backends(tables)?;
             rows.into_iter()
                 .map(|(id, row)| describe(tables, id, row, &received, &backends))
                 .collect()
@@ -31,14 +32,11 @@ fn describe(
     received: &BTreeMap<NodeId, ReceivedReport>,
     backends: &Backends,
 ) -> Result<Backend, Error> {
-    let view = backends
-        .survey_rows(tables, &[(id, row.clone())])
-        .map_err(fault)?
-        .pop();
+    let view = backends.survey_rows(tables, &[(id, row.clone())])?.pop();
     // A removed backend has no view.
     let counters = match &view {
         Some(view) => view.counters.clone(),
-        None => queries::backend_counters(tables, id).map_err(fault)?,
+        None => queries::backend_counters(tables, id)?,
     };
     let mut backend = Backend {
         name: row.name.to_string(),
@@ -59,7 +57,7 @@ fn describe(
     };
     // This list compares with the quota, so it leaves out what a disk has preallocated.
     view.disk = None;
-    backend.reserved_bytes = view.split(tables).map_err(fault)?.reserved;
+    backend.reserved_bytes = view.split(tables)?.reserved;
     for (node, received) in received.iter().filter(|(_, received)| is_recent(received.age)) {
         let list = if received.report.can_use(id) {
             &mut backend.usable_from

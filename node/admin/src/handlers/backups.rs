@@ -1,6 +1,6 @@
 //! `backup`.
 
-use api_admin::port::{Admin, Backup, Error, JobAction};
+use api_admin::port::{Admin, Backup, JobAction};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
@@ -13,7 +13,8 @@ use node_server::lifecycle::chain;
 use raft_types::commands::{ControlJob, JobChange};
 use raft_types::current::{Command, Feature};
 
-use crate::base::service::{AdminService, no_outcome, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, require};
 
 fn failed(error: BackupError) -> Error {
     match error {
@@ -58,10 +59,7 @@ impl AdminService {
             job: JOB.to_owned(),
             change: JobChange::Run,
         });
-        self.metadata
-            .execute(run)
-            .await
-            .map_err(|error| no_outcome(&error))?;
+        self.metadata.execute(run).await?;
         audit!(INFO, "admin.job", %admin, job = JOB, action = "Run", "admin sent a job control request");
         Ok(())
     }

@@ -1,6 +1,5 @@
 //! The `Buckets` service of `api/proto/buckets.proto`.
 
-use api_admin::port::Error;
 use api_admin::proto;
 use api_admin::proto::buckets_server::Buckets;
 use api_admin::proto::{
@@ -16,7 +15,7 @@ use raft_types::{BucketId, BucketName};
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::fault;
+use crate::base::error::Error;
 
 /// Default and maximum page size; far below the message size limit.
 const MAX_PAGE: usize = 1_000;
@@ -56,20 +55,17 @@ fn preview(
     request: &PreviewLifecycleRequest,
 ) -> Result<LifecyclePreview, Error> {
     let name = BucketName::new(&*request.bucket).map_err(|error| Error::Invalid(error.to_string()))?;
-    let (id, record) = queries::bucket_by_name(tables, &name)
-        .map_err(fault)?
+    let (id, record) = queries::bucket_by_name(tables, &name)?
         .ok_or_else(|| Error::NotFound(format!("there is no bucket {name}")))?;
     let time = ExpiryTime::assumed(SystemClock.now().0.saturating_add(request.ahead_ms));
-    let Some(mut scan) =
-        ExpiryScan::new(settings, tables, (id, &record), Default::default(), time).map_err(fault)?
-    else {
+    let Some(mut scan) = ExpiryScan::new(settings, tables, (id, &record), Default::default(), time)? else {
         return Ok(LifecyclePreview::default());
     };
     let mut preview = LifecyclePreview {
         has_rules: true,
         ..LifecyclePreview::default()
     };
-    while let Some(page) = scan.next_page(tables).map_err(fault)? {
+    while let Some(page) = scan.next_page(tables)? {
         for Expired {
             key,
             rule,
@@ -106,7 +102,7 @@ fn list(tables: &impl ReadTables, request: &ListBucketsRequest) -> Result<ListBu
         limit => MAX_PAGE.min(limit as usize),
     };
     // One extra row shows whether another page follows.
-    let rows = queries::buckets_after(tables, after.as_ref(), limit + 1).map_err(fault)?;
+    let rows = queries::buckets_after(tables, after.as_ref(), limit + 1)?;
     let mut page = ListBucketsResponse::default();
     for (id, record) in rows.iter().take(limit) {
         page.buckets.push(describe(tables, *id, record)?);
@@ -121,7 +117,7 @@ fn list(tables: &impl ReadTables, request: &ListBucketsRequest) -> Result<ListBu
 pub fn by_names(tables: &impl ReadTables, names: &[String]) -> Result<Vec<Bucket>, Error> {
     let mut buckets = Vec::new();
     for name in names.iter().flat_map(BucketName::new) {
-        if let Some((id, record)) = queries::bucket_by_name(tables, &name).map_err(fault)? {
+        if let Some((id, record)) = queries::bucket_by_name(tables, &name)? {
             buckets.push(describe(tables, id, &record)?);
         }
     }
@@ -129,7 +125,7 @@ pub fn by_names(tables: &impl ReadTables, names: &[String]) -> Result<Vec<Bucket
 }
 
 fn describe(tables: &impl ReadTables, id: BucketId, record: &BucketRecord) -> Result<Bucket, Error> {
-    let counters = queries::bucket_counters(tables, id).map_err(fault)?;
+    let counters = queries::bucket_counters(tables, id)?;
     let versioning = match record.versioning {
         Versioning::Off => "off",
         Versioning::Enabled => "enabled",

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use api_admin::port::Error;
 use api_admin::proto::diagnosis_server::Diagnosis;
 use api_admin::proto::{
     GetSupportReportRequest, ListLogLinesRequest, NodeRequests, NodeSupportReport, RequestWatch,
@@ -17,7 +16,8 @@ use serde::de::DeserializeOwned;
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 use crate::handlers::inspect;
 
 /// Short, because the other nodes' queues fill meanwhile.
@@ -148,7 +148,7 @@ impl Administrator {
 
 impl AdminService {
     fn nodes_to_diagnose(&self) -> Result<Vec<NodeName>, Error> {
-        let nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
+        let nodes = queries::nodes(&self.metadata.local())?;
         Ok(nodes.into_iter().map(|(_, record)| record.name).collect())
     }
 

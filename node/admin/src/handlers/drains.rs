@@ -1,18 +1,19 @@
 //! `backends progress`.
 
-use api_admin::port::{Drain, Error, Hold};
+use api_admin::port::{Drain, Hold};
 use node_planner::remaining_time;
 use node_storage::jobs::JobId;
 use raft::{Clock, SystemClock};
 use raft_machine::{Fault, ReadTables, queries};
 
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 impl AdminService {
     pub(crate) async fn drains(&self) -> Result<Vec<Drain>, Error> {
         let moving = self.held_by(&[JobId::Replicate]).await?;
         let ending = self.held_by(&[JobId::Drain, JobId::Collect]).await?;
-        self.query(move |tables| drains(tables, &moving, &ending).map_err(fault))
+        self.query(move |tables| Ok(drains(tables, &moving, &ending)?))
             .await
     }
 }

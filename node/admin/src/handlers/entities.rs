@@ -1,6 +1,5 @@
 //! Reads and writes groups, named policies and users' rights, with the checks that span rows.
 
-use api_admin::port::Error;
 use api_admin::proto::{Entity, EntityGrant, EntityName, EntityText};
 use api_s3::documents::{Policy, SessionPolicy};
 use node_config::OidcSettings;
@@ -10,8 +9,8 @@ use raft_machine::{queries, teams};
 use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::teams::{EntityKey, EntityKind, EntityRecord, NamedText, PutEntity};
 
-use crate::base::error::HandlerError;
-use crate::base::service::{AdminService, fault, no_outcome, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, require};
 
 /// Tries of a change that loses against changes on other nodes.
 const ATTEMPTS: usize = 20;
@@ -29,8 +28,8 @@ impl AdminService {
     pub(crate) async fn entities(&self) -> Result<EntityState, Error> {
         let agreement = self.agreement.clone();
         let state = self.query(move |tables| {
-            let mut all = teams::all(tables).map_err(fault)?;
-            for (name, user) in queries::users(tables).map_err(fault)? {
+            let mut all = teams::all(tables)?;
+            for (name, user) in queries::users(tables)? {
                 let key = EntityKind::User.key(name.as_str());
                 all.entry(key).or_default().created = user.created;
             }
@@ -39,8 +38,8 @@ impl AdminService {
             Ok(EntityState {
                 all,
                 oidc: settings.oidc.clone(),
-                revision: teams::revision(tables).map_err(fault)?,
-                has_level_9: raft_machine::pair::accepts_level_9(tables).map_err(fault)?,
+                revision: teams::revision(tables)?,
+                has_level_9: raft_machine::pair::accepts_level_9(tables)?,
             })
         });
         state.await
@@ -50,8 +49,8 @@ impl AdminService {
     pub(crate) async fn edit_entity(
         &self,
         key: &EntityKey,
-        change: impl Fn(&EntityState) -> Result<Option<EntityRecord>, HandlerError>,
-    ) -> Result<Entity, HandlerError> {
+        change: impl Fn(&EntityState) -> Result<Option<EntityRecord>, Error>,
+    ) -> Result<Entity, Error> {
         for _ in 0..ATTEMPTS {
             let mut state = self.entities().await?;
             require(&self.metadata.local(), Feature::Teams)?;
@@ -69,14 +68,16 @@ impl AdminService {
                 entity,
             }));
             let outcome = self.metadata.execute(command).await;
-            match outcome.map_err(|error| no_outcome(&error))? {
+            match outcome? {
                 Outcome::Done => return Ok(state.describe(key)?),
                 Outcome::Rejected(Rejection::Changed) => {}
                 Outcome::Rejected(Rejection::RecordTooLarge) => return Err(over_limit(128, "KiB in it")),
-                other => return Err(Error::Internal(format!("unexpected outcome {other:?}")).into()),
+                other => return Err(Error::Internal(format!("unexpected outcome {other:?}"))),
             }
         }
-        Err(Error::Changed("others keep changing rights; try again".to_owned()).into())
+        Err(Error::Changed(
+            "others keep changing rights; try again".to_owned(),
+        ))
     }
 }
 
@@ -98,7 +99,7 @@ impl EntityState {
     }
 
     /// Changes this copy, and checks links, limits and cost. A restore may exceed those, so removals always pass.
-    pub(crate) fn put(&mut self, key: &EntityKey, new: &EntityRecord) -> Result<(), HandlerError> {
+    pub(crate) fn put(&mut self, key: &EntityKey, new: &EntityRecord) -> Result<(), Error> {
         let (max_entities, max_documents) = match key.kind {
             EntityKind::User => (usize::MAX, 20),
             EntityKind::Group => (1_000, 20),
@@ -107,7 +108,7 @@ impl EntityState {
         check_name(&key.name)?;
         // A node that cannot parse a policy denies everything to its holders.
         if !self.has_level_9 && needs_level_9(new) {
-            return Err(Error::Refused(Policy::NEEDS_LEVEL_9.to_owned()).into());
+            return Err(Error::Refused(Policy::NEEDS_LEVEL_9.to_owned()));
         }
         let old = self.all.insert(key.clone(), new.clone());
         if old.is_none() && self.keys_of(key.kind).count() > max_entities {
@@ -138,7 +139,7 @@ impl EntityState {
             has_grown = true;
         }
         if has_grown {
-            check_cost(&self.all, &self.oidc, key).map_err(HandlerError::LimitExceeded)?;
+            check_cost(&self.all, &self.oidc, key).map_err(Error::LimitExceeded)?;
         }
         Ok(())
     }
@@ -220,6 +221,6 @@ pub(crate) fn check_name(name: &str) -> Result<(), Error> {
     Err(Error::Invalid(why))
 }
 
-fn over_limit(limit: usize, what: &str) -> HandlerError {
-    HandlerError::limit_exceeded(&format!("there would be more than {limit} {what}"), "remove some")
+fn over_limit(limit: usize, what: &str) -> Error {
+    Error::limit_exceeded(&format!("there would be more than {limit} {what}"), "remove some")
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_admin::port::{BackendGarbage, Error, Garbage, Session};
+use api_admin::port::{BackendGarbage, Garbage, Session};
 use node_planner::SealedEpochs;
 use node_storage::jobs::JobId;
 use raft_machine::queries::{self, EpochState};
@@ -10,7 +10,8 @@ use raft_machine::{Fault, ReadTables};
 use raft_types::NodeId;
 use raft_types::records::{BackendState, SweepPass};
 
-use crate::base::service::{AdminService, ReceivedReport, fault, name_of};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, ReceivedReport, name_of};
 
 /// Limit for counting pending reclaims: there is no counter, so each one costs a row read.
 const RELEASES_COUNTED: usize = 10_000;
@@ -22,9 +23,9 @@ impl AdminService {
             .await?;
         let received = self.latest_reports().await?;
         self.query(move |tables| {
-            let releases = queries::release(tables, u64::MAX, RELEASES_COUNTED).map_err(fault)?;
+            let releases = queries::release(tables, u64::MAX, RELEASES_COUNTED)?;
             Ok(Garbage {
-                backends: backends(tables).map_err(fault)?,
+                backends: backends(tables)?,
                 releases: releases.len() as u64,
                 sessions: sessions(tables, &received)?,
                 held,
@@ -61,7 +62,7 @@ fn sessions(
     received: &BTreeMap<NodeId, ReceivedReport>,
 ) -> Result<Vec<Session>, Error> {
     let mut found = BTreeMap::new();
-    for (id, row) in queries::sessions(tables).map_err(fault)? {
+    for (id, row) in queries::sessions(tables)? {
         let horizon = received
             .get(&row.node)
             .map_or(row.opened_index, |received| received.report.horizon);
@@ -74,11 +75,11 @@ fn sessions(
         };
         found.insert(id, session);
     }
-    for (_, epoch) in queries::epochs(tables).map_err(fault)? {
+    for (_, epoch) in queries::epochs(tables)? {
         let Some(session) = found.get_mut(&epoch.session) else {
             continue;
         };
-        match queries::epoch_state(tables, &epoch).map_err(fault)? {
+        match queries::epoch_state(tables, &epoch)? {
             EpochState::Open => session.open_epochs += 1,
             EpochState::Closing => session.closing_epochs += 1,
             EpochState::Sealed(_) => session.sealed_epochs += 1,

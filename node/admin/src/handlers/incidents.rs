@@ -1,13 +1,14 @@
 //! `incidents`: lists and dismisses recorded invariant violations.
 
-use api_admin::port::{Admin, Error, Incident};
+use api_admin::port::{Admin, Incident};
 use node_common::audit;
 use raft_machine::{ReadTables, queries};
 use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::IncidentRecord;
 use raft_types::{RowId, commands, limits};
 
-use crate::base::service::{AdminService, fault, no_outcome};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 impl AdminService {
     pub(crate) async fn incidents(&self) -> Result<Vec<Incident>, Error> {
@@ -21,12 +22,7 @@ impl AdminService {
             return Err(not_recorded(&id));
         };
         let dismiss = Command::DismissIncident(commands::DismissIncident { incident: row });
-        match self
-            .metadata
-            .execute(dismiss)
-            .await
-            .map_err(|error| no_outcome(&error))?
-        {
+        match self.metadata.execute(dismiss).await? {
             Outcome::Done => {}
             // Dismissed concurrently.
             Outcome::Rejected(Rejection::NoSuchRow) => return Err(not_recorded(&id)),
@@ -42,7 +38,7 @@ impl AdminService {
 }
 
 fn recorded(tables: &impl ReadTables) -> Result<Vec<(RowId, IncidentRecord)>, Error> {
-    queries::incidents(tables, None, limits::INCIDENTS as usize).map_err(fault)
+    Ok(queries::incidents(tables, None, limits::INCIDENTS as usize)?)
 }
 
 fn to_incident((row, record): (RowId, IncidentRecord)) -> Incident {

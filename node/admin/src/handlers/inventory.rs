@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use api_admin::port::Error;
 use api_admin::proto::inventory_server::Inventory;
 use api_admin::proto::{ListSecretsRequest, MasterKey, RevokedAdmin, SecretEntry, SecretList};
 use node_cluster::warnings;
@@ -24,7 +23,8 @@ use rustls::pki_types::pem::PemObject;
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, fault, no_outcome, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, require};
 
 /// The certificates beside the CA that a revocation reads, and the bytes of each.
 const MAX_CERTIFICATES: usize = 1000;
@@ -48,7 +48,7 @@ impl Inventory for Administrator {
         let revoked = service
             .metadata
             .execute(ChangeSecrets::Revoke(Revoke { ids }).command());
-        match revoked.await.map_err(|error| no_outcome(&error))? {
+        match revoked.await.map_err(Error::from)? {
             Outcome::Done => {}
             other => return Err(Error::Internal(format!("unexpected outcome {other:?}")).into()),
         }
@@ -98,7 +98,7 @@ impl AdminService {
             entries.push(buckets);
         }
         let view = self.metadata.local();
-        for (name, key) in named_keys::all(&view).map_err(fault)? {
+        for (name, key) in named_keys::all(&view)? {
             let objects = (key.state != NamedKeyState::Destroyed).then_some("its SSE-KMS objects");
             entries.push(entry("named", name.as_str(), key.state.name(), objects));
         }
@@ -114,7 +114,7 @@ impl AdminService {
             entries.push(transit);
         }
         entries.extend(certificates.into_iter().flatten());
-        for (key, _) in secrets::revoked(&view).map_err(fault)? {
+        for (key, _) in secrets::revoked(&view)? {
             let name = key.id.strip_prefix(&Credential::Admin("").id());
             entries.extend(name.map(|name| entry("admin", name, "revoked", None)));
         }

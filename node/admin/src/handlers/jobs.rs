@@ -1,7 +1,7 @@
 //! `jobs`: combines the pause flags in the replicated state with the leader's job reports.
 
 use api_admin::port as admin;
-use api_admin::port::{Admin, ControlJob, Error, Hold, JobAction};
+use api_admin::port::{Admin, ControlJob, Hold, JobAction};
 use node_common::audit;
 use node_common::findings::{Code, Finding};
 use node_storage::jobs::{AfterRecovery, HELD_AFTER_RECOVERY, JobId};
@@ -12,7 +12,8 @@ use raft_types::current::{Feature, Outcome};
 use raft_types::records::BackendState;
 use raft_types::{BackendId, NodeId};
 
-use crate::base::service::{AdminService, by_node, fault, name_of, no_outcome, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, by_node, name_of, require};
 
 impl AdminService {
     pub(crate) async fn jobs(&self) -> Result<Vec<admin::Job>, Error> {
@@ -53,7 +54,7 @@ impl AdminService {
         let reports = if leader == self.agreement.node {
             self.local_status.job_status.reports()
         } else {
-            let nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
+            let nodes = queries::nodes(&self.metadata.local())?;
             let received = by_node(&nodes, &overview.reports).remove(&leader);
             received
                 .map(|received| received.report.about.jobs)
@@ -71,7 +72,7 @@ impl AdminService {
         let ControlJob { job: name, action } = request;
         let row = name.clone();
         let is_paused = self
-            .query(move |tables| queries::job(tables, &row).map_err(fault))
+            .query(move |tables| Ok(queries::job(tables, &row)?))
             .await?
             .paused;
         match (action, self.held_jobs(&self.metadata.local())?.get(name.as_str())) {
@@ -120,7 +121,7 @@ impl AdminService {
             ) {
                 require(tables, Feature::KeyRotation)?;
             }
-            queries::job(tables, job.name()).map_err(fault)
+            Ok(queries::job(tables, job.name())?)
         });
         let change = match (action, record.await?.paused) {
             // Keep the original pause reason.
@@ -139,7 +140,7 @@ impl AdminService {
         };
         let verb = change.variant_name();
         let executed = self.metadata.execute(job.control(change)).await;
-        match executed.map_err(|error| no_outcome(&error))? {
+        match executed? {
             Outcome::Done => {
                 audit!(INFO, "admin.job", %admin, job = name, action = verb, "admin sent a job control request");
                 Ok(())
@@ -155,7 +156,7 @@ impl AdminService {
 pub(crate) fn problems(tables: &impl ReadTables) -> Result<Vec<Finding>, Error> {
     let mut found = Vec::new();
     for name in JobId::ALL.map(JobId::name) {
-        let record = queries::job(tables, name).map_err(fault)?;
+        let record = queries::job(tables, name)?;
         found.extend(record.paused.then(|| {
             let what = format!("job {name} is paused: {}", record.pause_reason);
             Finding::new(Code::JobPaused, what).about(name)
@@ -170,7 +171,7 @@ fn describe(
     leader: NodeId,
     reports: &[JobReport],
 ) -> Result<admin::Job, Error> {
-    let record = queries::job(tables, job.name()).map_err(fault)?;
+    let record = queries::job(tables, job.name())?;
     let mut sum = admin::Job {
         name: job.name().to_owned(),
         node: name_of(tables, leader)?,
@@ -191,7 +192,7 @@ fn describe(
         let row = report
             .backend
             .map(|backend| queries::backend(tables, BackendId(backend)));
-        let row = row.transpose().map_err(fault)?.flatten();
+        let row = row.transpose()?.flatten();
         // After a removal or a cancelled drain no further pass runs, so the last report is stale.
         if row.as_ref().is_some_and(|row| {
             row.state == BackendState::Removed || (job == JobId::Drain && !row.is_to_be_removed())

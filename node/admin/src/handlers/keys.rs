@@ -3,7 +3,6 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use api_admin::port::Error;
 use api_admin::proto::keys_server::Keys;
 use api_admin::proto::{
     BucketKey, CheckVaultRequest, CheckVaultResponse, Conversion, GetConversionRequest, KeyList,
@@ -25,7 +24,8 @@ use raft_types::{BucketId, BucketName};
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, fault, name_of, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, name_of, require};
 
 const PAGE: usize = 1000;
 
@@ -52,7 +52,7 @@ impl Keys for Administrator {
         let find = async |name: BucketName| {
             let found = service.query(move |tables| {
                 require(tables, Feature::KeyRotation)?;
-                let found = queries::bucket_by_name(tables, &name).map_err(fault)?;
+                let found = queries::bucket_by_name(tables, &name)?;
                 let (id, record) =
                     found.ok_or_else(|| Error::NotFound(format!("there is no bucket {name}")))?;
                 let no_key = || {
@@ -98,12 +98,12 @@ impl Keys for Administrator {
         };
         let holds = service.held_by(job).await?;
         let conversion = service.query(move |tables| {
-            let record = queries::job(tables, job[0].name()).map_err(fault)?;
+            let record = queries::job(tables, job[0].name())?;
             let mut total = 0;
-            for (bucket, _) in queries::buckets_after(tables, None, usize::MAX).map_err(fault)? {
-                let counters = queries::bucket_counters(tables, bucket).map_err(fault)?;
+            for (bucket, _) in queries::buckets_after(tables, None, usize::MAX)? {
+                let counters = queries::bucket_counters(tables, bucket)?;
                 total += counters.objects + counters.versions;
-                total += history::record(tables, bucket).map_err(fault)?.versions;
+                total += history::record(tables, bucket)?.versions;
             }
             let progress = Progress::of(&record);
             let running = progress.is_active(&record);
@@ -148,8 +148,8 @@ impl AdminService {
                 .into_values()
                 .map(|received| received.report.about)
                 .collect();
-            let page = queries::buckets_after(tables, after.as_ref(), PAGE).map_err(fault)?;
-            let job = queries::job(tables, JobId::Rewrap.name()).map_err(fault)?;
+            let page = queries::buckets_after(tables, after.as_ref(), PAGE)?;
+            let job = queries::job(tables, JobId::Rewrap.name())?;
             Ok(KeyList {
                 master_keys: master_keys(tables, &keys, &names, &nodes, &backups, expiry_ms)?,
                 rotation: describe(&keys.rotation(&nodes).map_err(failed)?).map(str::to_owned),
@@ -196,15 +196,15 @@ fn bucket_key(
     bucket: BucketId,
     record: &BucketRecord,
 ) -> Result<Option<BucketKey>, Error> {
-    Ok(BucketKeyState::read(tables, bucket, record)
-        .map_err(fault)?
-        .map(|key| BucketKey {
+    Ok(
+        BucketKeyState::read(tables, bucket, record)?.map(|key| BucketKey {
             bucket: record.name.to_string(),
             version: key.version.0,
             created_ms: key.created.0,
             data_keys: key.current,
             stale_data_keys: key.stale,
-        }))
+        }),
+    )
 }
 
 fn master_keys(
@@ -220,11 +220,9 @@ fn master_keys(
         .iter()
         .rposition(|known| known.bucket_keys > 0)
         .unwrap_or(versions.len().saturating_sub(1));
-    let keyring = queries::keyring(tables)
-        .map_err(fault)?
-        .map_or(0, |keyring| keyring.revision);
-    let backup = queries::backups(tables).map_err(fault)?.completed;
-    let not_backed_up = Position::read(tables).map_err(fault)?.next;
+    let keyring = queries::keyring(tables)?.map_or(0, |keyring| keyring.revision);
+    let backup = queries::backups(tables)?.completed;
+    let not_backed_up = Position::read(tables)?.next;
     let window_start = expiry_ms.saturating_sub(backups.restore_window.as_millis() as u64);
     let ids: Vec<_> = versions
         .iter()
@@ -265,7 +263,7 @@ fn master_keys(
                     .is_some_and(|at| at.0 > window_start);
             let is_unused = (0..=last).all(|other| ids[other] != *id || state_of(other) == "retired");
             let mark = Credential::Secret(dropped(&keys.masters.identity, id));
-            let is_dropped = is_unused && secrets::is_revoked(tables, mark).map_err(fault)?;
+            let is_dropped = is_unused && secrets::is_revoked(tables, mark)?;
             Ok(MasterKey {
                 version: known.entry.version.0,
                 id: id.clone(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api_admin::port::{Error, ListLosses, Loss, LossPage};
+use api_admin::port::{ListLosses, Loss, LossPage};
 use api_admin::proto::VersionLocks;
 use node_common::findings::{Code, Finding};
 use node_storage::jobs::is_lost_original;
@@ -11,7 +11,8 @@ use raft_machine::{Fault, ReadTables, history, public_ids};
 use raft_types::records::{BackendRecord, BackendState, VersionName, WorkKind};
 use raft_types::{BackendId, BucketId, ObjectKey};
 
-use crate::base::service::{AdminService, backend_named, by_node, fault, no_leader};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, backend_named, by_node, no_leader};
 use crate::handlers::holders::Holders;
 
 /// Rows read per response. An object takes two, so a response stays below 4 MiB even with the longest keys.
@@ -27,8 +28,8 @@ impl AdminService {
         if request.without.is_some() {
             let overview = self.settled_overview().await.ok_or_else(no_leader)?;
             let view = self.metadata.local();
-            let nodes = queries::nodes(&view).map_err(fault)?;
-            let rows = queries::backends(&view).map_err(fault)?;
+            let nodes = queries::nodes(&view)?;
+            let rows = queries::backends(&view)?;
             let holders = Holders::of(self, &rows, &nodes, &by_node(&nodes, &overview.reports));
             unreachable.extend(
                 rows.iter()
@@ -60,10 +61,9 @@ pub(crate) fn locks(tables: &impl ReadTables, request: VersionLocks) -> Result<V
                 "a bucket name, key or version id is not valid".to_owned(),
             ));
         };
-        if let Some((bucket, _)) = queries::bucket_by_name(tables, &bucket).map_err(fault)?
-            && let version = public_ids::resolve(tables, bucket, &key, version).map_err(fault)?
-            && let Lookup::Object(object) =
-                queries::lookup(tables, bucket, &key, Some(&version)).map_err(fault)?
+        if let Some((bucket, _)) = queries::bucket_by_name(tables, &bucket)?
+            && let version = public_ids::resolve(tables, bucket, &key, version)?
+            && let Lookup::Object(object) = queries::lookup(tables, bucket, &key, Some(&version))?
             && let Some(lock) = node_storage::lock_text::lock_of(&object)
         {
             named.lock = lock;
@@ -115,8 +115,8 @@ pub(crate) fn too_few_backends(backends: &[(BackendId, BackendRecord)], factor: 
 /// The removed backends that held the only copy of imported objects.
 fn removed_with_originals(tables: &impl ReadTables) -> Result<Vec<BackendId>, Error> {
     let mut found = Vec::new();
-    for (id, row) in queries::backends(tables).map_err(fault)? {
-        if row.state == BackendState::Removed && queries::external_on(tables, id).map_err(fault)? > 0 {
+    for (id, row) in queries::backends(tables)? {
+        if row.state == BackendState::Removed && queries::external_on(tables, id)? > 0 {
             found.push(id);
         }
     }
@@ -125,7 +125,7 @@ fn removed_with_originals(tables: &impl ReadTables) -> Result<Vec<BackendId>, Er
 
 /// A replica that its upload is still writing does not count as work.
 fn has_work(tables: &impl ReadTables, kind: WorkKind) -> Result<bool, Error> {
-    let rows = queries::work(tables, kind, None, WORK_LOOKED_AT).map_err(fault)?;
+    let rows = queries::work(tables, kind, None, WORK_LOOKED_AT)?;
     Ok(rows.iter().any(|(_, work)| work.pending.is_empty()))
 }
 
@@ -134,7 +134,7 @@ fn page(
     request: &ListLosses,
     unreachable: &[BackendId],
 ) -> Result<LossPage, Error> {
-    let rows = queries::backends(tables).map_err(fault)?.into_iter();
+    let rows = queries::backends(tables)?.into_iter();
     // Two backends that are being abandoned together must not count on each other's replicas.
     let is_gone = if request.without.is_some() {
         BackendRecord::is_fenced
@@ -155,11 +155,11 @@ fn page(
     if gone.is_empty() && !has_work(tables, WorkKind::Lost)? && !has_work(tables, WorkKind::Suspect)? {
         return originals_page(tables, &gone, 0);
     }
-    let page = queries::losses_with_history(tables, &gone, &from, ROWS_PER_RESPONSE).map_err(fault)?;
+    let page = queries::losses_with_history(tables, &gone, &from, ROWS_PER_RESPONSE)?;
     let mut losses = Vec::new();
     for loss in page.losses {
         // Skip uploads of buckets that are gone for good.
-        let Some(bucket) = history::live_or_deleted_bucket(tables, loss.bucket).map_err(fault)? else {
+        let Some(bucket) = history::live_or_deleted_bucket(tables, loss.bucket)? else {
             continue;
         };
         losses.push(Loss {
@@ -167,7 +167,7 @@ fn page(
             key: String::from_utf8_lossy(loss.key.as_bytes()).into_owned(),
             version: match loss.content {
                 LostContent::Version(version) => {
-                    Some(describe_version(tables, loss.bucket, &loss.key, version).map_err(fault)?)
+                    Some(describe_version(tables, loss.bucket, &loss.key, version)?)
                 }
                 LostContent::Upload(_) => None,
             },
@@ -176,7 +176,7 @@ fn page(
     }
     let next = match page.next {
         Some(next) => Some(hex::encode(next)),
-        None if lost_originals(tables, &gone).map_err(fault)?.is_empty() => None,
+        None if lost_originals(tables, &gone)?.is_empty() => None,
         None => Some(format!("{ORIGINALS_TOKEN}0")),
     };
     Ok(LossPage { losses, next })
@@ -187,7 +187,7 @@ fn invalid_token() -> Error {
 }
 
 fn originals_page(tables: &impl ReadTables, gone: &[BackendId], from: usize) -> Result<LossPage, Error> {
-    let all = lost_originals(tables, gone).map_err(fault)?;
+    let all = lost_originals(tables, gone)?;
     let end = from.saturating_add(ROWS_PER_RESPONSE / 2);
     Ok(LossPage {
         next: (end < all.len()).then(|| format!("{ORIGINALS_TOKEN}{end}")),

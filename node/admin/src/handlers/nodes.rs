@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use api_admin::port::{
-    Admin, Error, IssueToken, IssuedToken, RemoveNode, ReplaceNode, SetVote, Token, TransferLeadership, Vote,
+    Admin, IssueToken, IssuedToken, RemoveNode, ReplaceNode, SetVote, Token, TransferLeadership, Vote,
 };
 use node_common::audit;
 use raft::{MemberRole, TransferError};
@@ -17,7 +17,8 @@ use raft_types::records::VoteWish;
 use raft_types::{JoinToken, NodeId, NodeName, TokenId};
 use tokio::time::Instant;
 
-use crate::base::service::{AdminService, fault, is_recent, name_of, no_outcome};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, is_recent, name_of};
 use crate::{LONGEST_WAIT, LOOK_EVERY};
 
 impl AdminService {
@@ -84,10 +85,7 @@ impl AdminService {
             .iter()
             .filter(|backend| is_alive && backend.node().is_some_and(|node| node.as_str() == name))
         {
-            if queries::backend_by_name(&self.metadata.local(), &backend.name)
-                .map_err(fault)?
-                .is_some()
-            {
+            if queries::backend_by_name(&self.metadata.local(), &backend.name)?.is_some() {
                 return Err(Error::Refused(format!(
                     "{name} serves backend {0}; `holdfast admin cluster nodes retire {name}` moves its data first",
                     backend.name
@@ -179,7 +177,7 @@ impl AdminService {
     }
 
     fn tokens_here(&self) -> Result<Vec<Token>, Error> {
-        let tokens = queries::tokens(&self.metadata.local()).map_err(fault)?;
+        let tokens = queries::tokens(&self.metadata.local())?;
         Ok(tokens
             .into_iter()
             .map(|(id, record)| Token {
@@ -205,7 +203,7 @@ impl AdminService {
         // A token command holds the digest of a secret.
         let detail = (!matches!(command, Command::IssueToken(_))).then(|| format!("{command:?}"));
         let executed = self.metadata.execute(command).await;
-        match executed.map_err(|error| no_outcome(&error))? {
+        match executed? {
             Outcome::Done => {
                 audit!(INFO, "admin.membership", %admin, change = name, detail, "admin requested a membership change");
                 Ok(())
@@ -237,7 +235,7 @@ impl AdminService {
     async fn named(&self, name: &str) -> Result<NodeId, Error> {
         let name = NodeName::new(name).map_err(|error| Error::Invalid(error.to_string()))?;
         self.query(move |tables| {
-            let found = queries::node_by_name(tables, &name).map_err(fault)?;
+            let found = queries::node_by_name(tables, &name)?;
             let found = found.ok_or_else(|| Error::NotFound(format!("there is no node {name}")))?;
             Ok(found.0)
         })
@@ -293,10 +291,7 @@ impl AdminService {
             )));
         }
         let deadline = deadline(wait_ms);
-        while queries::node(&self.metadata.local(), node)
-            .map_err(fault)?
-            .is_some()
-        {
+        while queries::node(&self.metadata.local(), node)?.is_some() {
             if Instant::now() >= deadline {
                 return Err(Error::Late(format!(
                     "{name} is leaving but has not left yet; check with `nodes list`"

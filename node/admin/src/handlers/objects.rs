@@ -1,6 +1,6 @@
 //! `object stat`.
 
-use api_admin::port::{Admin, Error, ObjectStat, ReplicaState, StatObject, StoredBlob, StoredReplica};
+use api_admin::port::{Admin, ObjectStat, ReplicaState, StatObject, StoredBlob, StoredReplica};
 use api_admin::proto::StoredShard;
 use node_common::audit;
 use raft_machine::queries::{Lookup, PieceSpan};
@@ -8,7 +8,8 @@ use raft_machine::{ReadTables, public_ids, queries};
 use raft_types::records::{self, BlobContent, ObjectRecord, Replica, Suite, VersionName};
 use raft_types::{BlobId, BucketId, BucketName, ClusterId, Incarnation, ObjectKey, PhysicalKey};
 
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 /// Blobs per response: far below the message size limit. Most objects have one.
 const BLOBS_PER_RESPONSE: usize = 500;
@@ -49,24 +50,22 @@ pub(crate) fn lookup(
         Some(version) => Some(version.parse().map_err(|error| invalid(&error))?),
         None => None,
     };
-    let (id, _) = queries::bucket_by_name(tables, &bucket)
-        .map_err(fault)?
+    let (id, _) = queries::bucket_by_name(tables, &bucket)?
         .ok_or_else(|| Error::NotFound(format!("there is no bucket {bucket}")))?;
     let version = version.map(|name| public_ids::resolve_for_read(tables, id, &key, name));
-    let version = version.transpose().map_err(fault)?;
+    let version = version.transpose()?;
     let object = find(tables, id, &key, version.as_ref())?;
     Ok((id, key, object))
 }
 
 fn stat(tables: &impl ReadTables, cluster: ClusterId, request: &StatObject) -> Result<ObjectStat, Error> {
     let (id, key, object) = lookup(tables, request)?;
-    let current = queries::current(tables, id, &key).map_err(fault)?;
+    let current = queries::current(tables, id, &key)?;
     let range = request.from..object.size;
-    let spans =
-        queries::resolve(tables, &object.content, object.size, range, BLOBS_PER_RESPONSE).map_err(fault)?;
+    let spans = queries::resolve(tables, &object.content, object.size, range, BLOBS_PER_RESPONSE)?;
     let end = spans.last().map(PieceSpan::end);
     let blobs = spans.iter().map(|span| blob(tables, cluster, span));
-    let shown = public_ids::of(tables, id, object.version).map_err(fault)?;
+    let shown = public_ids::of(tables, id, object.version)?;
     Ok(ObjectStat {
         bucket: request.bucket.clone(),
         key: request.key.clone(),
@@ -90,10 +89,10 @@ fn find(
     key: &ObjectKey,
     version: Option<&VersionName>,
 ) -> Result<ObjectRecord, Error> {
-    match queries::lookup(tables, bucket, key, version).map_err(fault)? {
+    match queries::lookup(tables, bucket, key, version)? {
         Lookup::Object(object) => Ok(*object),
         Lookup::DeleteMarker(marker) => {
-            let id = public_ids::of(tables, bucket, marker.version).map_err(fault)?;
+            let id = public_ids::of(tables, bucket, marker.version)?;
             let version = VersionName::of(id, marker.is_null);
             Err(Error::NotFound(format!(
                 "version {version} is a delete marker and has no data"
@@ -105,9 +104,7 @@ fn find(
 
 fn blob(tables: &impl ReadTables, cluster: ClusterId, span: &PieceSpan) -> Result<StoredBlob, Error> {
     let missing = || Error::Internal(format!("blob {} has no row", span.blob));
-    let row = queries::blob(tables, span.blob)
-        .map_err(fault)?
-        .ok_or_else(missing)?;
+    let row = queries::blob(tables, span.blob)?.ok_or_else(missing)?;
     let BlobContent {
         stored, crc, frame, ..
     } = row.content.ok_or_else(missing)?;
@@ -137,7 +134,7 @@ fn shards(tables: &impl ReadTables, cluster: ClusterId, blobs: &[String]) -> Res
         let blob: BlobId = id
             .parse()
             .map_err(|_| Error::Invalid("invalid blob id; use the ids from StatObject".to_owned()))?;
-        let row = queries::blob(tables, blob).map_err(fault)?;
+        let row = queries::blob(tables, blob)?;
         for entry in row.iter().flat_map(|row| &row.replicas) {
             let Some(shard) = entry.shard else { continue };
             let location = replica(tables, cluster, blob, entry)?;
@@ -166,7 +163,7 @@ fn replica(
     blob: BlobId,
     replica: &Replica,
 ) -> Result<StoredReplica, Error> {
-    let backend = queries::backend(tables, replica.backend).map_err(fault)?;
+    let backend = queries::backend(tables, replica.backend)?;
     let backend =
         backend.ok_or_else(|| Error::Internal(format!("backend {} has no row", replica.backend)))?;
     let key = physical_key(tables, cluster, blob, replica)?;
@@ -187,7 +184,7 @@ pub(crate) fn physical_key(
     blob: BlobId,
     replica: &Replica,
 ) -> Result<PhysicalKey, Error> {
-    let incarnation = queries::incarnation(tables, replica.incarnation).map_err(fault)?;
+    let incarnation = queries::incarnation(tables, replica.incarnation)?;
     let incarnation = incarnation
         .ok_or_else(|| Error::Internal(format!("incarnation {} has no row", replica.incarnation)))?;
     Ok(PhysicalKey {

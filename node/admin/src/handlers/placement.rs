@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api_admin::port::{Error, StatObject};
+use api_admin::port::StatObject;
 use api_admin::proto::placement_server::Placement;
 use api_admin::proto::{
     CordonRequest, CordonResponse, GetRebalanceRequest, Rebalance, RebalanceFlow, ReplicaVerification,
@@ -24,7 +24,8 @@ use raft_types::records::{BackendRecord, BackendState, BlobRecord, Counts, Repli
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{backend_named, fault, no_outcome, require};
+use crate::base::error::Error;
+use crate::base::service::{backend_named, require};
 use crate::handlers::transfers::OriginalPart;
 
 #[tonic::async_trait]
@@ -53,7 +54,7 @@ impl Placement for Administrator {
             .metadata
             .execute(Command::CordonBackend(CordonBackend { backend, cordoned }))
             .await;
-        if executed.map_err(|error| no_outcome(&error))? != Outcome::Done {
+        if executed.map_err(Error::from)? != Outcome::Done {
             return Err(Error::Internal("the cordon command was rejected".to_owned()).into());
         }
         audit!(INFO, "admin.cordon", %admin, backend = %row.name, cordoned, "admin changed a cordon");
@@ -90,9 +91,8 @@ impl Placement for Administrator {
                 object.size,
                 from.min(object.size)..object.size,
                 1,
-            )
-            .map_err(fault)?;
-            let id = public_ids::of(tables, bucket, object.version).map_err(fault)?;
+            )?;
+            let id = public_ids::of(tables, bucket, object.version)?;
             let response = VerifyObjectResponse {
                 version: VersionName::of(id, object.is_null).to_string(),
                 replicas: Vec::new(),
@@ -101,8 +101,7 @@ impl Placement for Administrator {
             let row = spans
                 .first()
                 .map(|span| queries::blob(tables, span.blob))
-                .transpose()
-                .map_err(fault)?;
+                .transpose()?;
             let blob = spans.first().map(|span| span.blob).zip(row.flatten());
             Ok((response, blob, original))
         });
@@ -200,14 +199,14 @@ pub(crate) fn problems(backends: &[(BackendId, BackendRecord)]) -> impl Iterator
 }
 
 fn record(tables: &impl ReadTables, backend: BackendId) -> Result<BackendRecord, Error> {
-    let row = queries::backend(tables, backend).map_err(fault)?;
+    let row = queries::backend(tables, backend)?;
     row.ok_or_else(|| Error::Internal(format!("backend {backend} has no row")))
 }
 
 fn rebalance(tables: &View, backends: &Backends) -> Result<Rebalance, Error> {
     require(tables, Feature::Placement)?;
     let policy = backends.policy();
-    let plan = RebalancePlan::new(backends, tables).map_err(fault)?;
+    let plan = RebalancePlan::new(backends, tables)?;
     let mut flows = Vec::new();
     for (step, bytes) in plan.balance.flows() {
         let from = record(tables, step.from)?.name;
@@ -237,11 +236,10 @@ fn rebalance(tables: &View, backends: &Backends) -> Result<Rebalance, Error> {
             cost: costs.into_iter().flatten().reduce(|sum, cost| sum + cost),
         });
     }
-    let job = queries::job(tables, JobId::Rebalance.name()).map_err(fault)?;
+    let job = queries::job(tables, JobId::Rebalance.name())?;
     let progress = Progress::of(&job);
     let settings = policy.maintenance.rebalance;
-    let cordoned = queries::backends(tables)
-        .map_err(fault)?
+    let cordoned = queries::backends(tables)?
         .into_iter()
         .filter(|(_, row)| row.cordoned);
     Ok(Rebalance {

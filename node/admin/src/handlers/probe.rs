@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use api_admin::port::{Admin, Error, Probe};
+use api_admin::port::{Admin, Probe};
 use node_backend::capabilities::{CreateSupport, ListOrder};
 use node_common::audit;
 use node_server::lifecycle::chain;
 
+use crate::base::error::Error;
 use crate::base::service::{AdminService, backend_named, name_of};
 
 /// How long a backend that was just added may take to attach.

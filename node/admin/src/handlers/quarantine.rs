@@ -1,12 +1,13 @@
 //! `quarantine`: lists earlier incarnations whose data is retained, and ends their quarantine.
 
-use api_admin::port::{Admin, Error, Quarantine};
+use api_admin::port::{Admin, Quarantine};
 use node_common::audit;
 use raft_machine::{ReadTables, queries};
 use raft_types::current::{Command, Feature, Outcome};
 use raft_types::{IncarnationCounter, commands};
 
-use crate::base::service::{AdminService, fault, no_outcome};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 impl AdminService {
     pub(crate) async fn quarantines(&self) -> Result<Vec<Quarantine>, Error> {
@@ -21,12 +22,7 @@ impl AdminService {
         let end = Command::EndQuarantine(commands::EndQuarantine {
             incarnation: IncarnationCounter(incarnation),
         });
-        match self
-            .metadata
-            .execute(end)
-            .await
-            .map_err(|error| no_outcome(&error))?
-        {
+        match self.metadata.execute(end).await? {
             Outcome::Done => {}
             outcome => {
                 return Err(Error::Internal(format!(
@@ -46,7 +42,7 @@ impl AdminService {
 /// Refuses a request that would delete nothing, or only part of the data.
 fn may_end(tables: &impl ReadTables, incarnation: u32) -> Result<(), Error> {
     earlier_incarnation(tables, incarnation)?;
-    let identity = queries::identity(tables).map_err(fault)?;
+    let identity = queries::identity(tables)?;
     let level = identity
         .map(|identity| identity.feature_level)
         .unwrap_or_default();
@@ -70,8 +66,8 @@ fn earlier_incarnation(tables: &impl ReadTables, incarnation: u32) -> Result<Qua
 }
 
 pub(crate) fn earlier_incarnations(tables: &impl ReadTables) -> Result<Vec<Quarantine>, Error> {
-    let incarnations = queries::incarnations(tables).map_err(fault)?;
-    let epochs = queries::epochs(tables).map_err(fault)?;
+    let incarnations = queries::incarnations(tables)?;
+    let epochs = queries::epochs(tables)?;
     let next = incarnations.iter().skip(1);
     let earlier = incarnations
         .iter()

@@ -1,6 +1,6 @@
 //! `rebuild`: shows the report of `holdfast rebuild`, and accepts or deletes it.
 
-use api_admin::port::{Admin, Error, Finding, FindingCount, ListFindings, Rebuild};
+use api_admin::port::{Admin, Finding, FindingCount, ListFindings, Rebuild};
 use node_common::audit;
 use node_common::findings::{self, Code};
 use raft_machine::{ReadTables, queries};
@@ -8,7 +8,8 @@ use raft_types::commands::{AcceptRebuild, ForgetRebuild};
 use raft_types::current::{Command, Outcome};
 use raft_types::records::FindingKind;
 
-use crate::base::service::{AdminService, fault, no_outcome};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 /// Report entries per response: under 2 MiB with the longest keys, half the message size limit.
 const PAGE: usize = 1_000;
@@ -28,8 +29,7 @@ impl AdminService {
                 request.kind
             )));
         };
-        let page =
-            self.query(move |tables| queries::findings(tables, kind, request.after, PAGE).map_err(fault));
+        let page = self.query(move |tables| Ok(queries::findings(tables, kind, request.after, PAGE)?));
         let findings = page.await?.into_iter().map(|(number, record)| Finding {
             kind: kind.name().to_owned(),
             number,
@@ -52,7 +52,7 @@ impl AdminService {
             .metadata
             .execute(Command::AcceptRebuild(AcceptRebuild {}))
             .await;
-        match accepted.map_err(|error| no_outcome(&error))? {
+        match accepted? {
             Outcome::Done => {
                 audit!(WARN, "admin.rebuild.accept", %admin, "admin accepted the rebuild; writes and deletions are enabled");
             }
@@ -75,7 +75,7 @@ impl AdminService {
                 .metadata
                 .execute(Command::ForgetRebuild(ForgetRebuild {}))
                 .await;
-            match step.map_err(|error| no_outcome(&error))? {
+            match step? {
                 Outcome::Released(step) if step.finished => return Ok(rebuild),
                 Outcome::Released(_) => {}
                 outcome => {
@@ -89,10 +89,7 @@ impl AdminService {
 
     /// Refuses with a readable message what the state machine would reject anyway.
     pub(crate) async fn refuse_before_accept(&self) -> Result<(), Error> {
-        if self
-            .query(|tables| queries::rebuild_pending(tables).map_err(fault))
-            .await?
-        {
+        if self.query(|tables| Ok(queries::rebuild_pending(tables)?)).await? {
             return Err(Error::Refused(PENDING.to_owned()));
         }
         Ok(())
@@ -101,12 +98,12 @@ impl AdminService {
 
 /// Reports a read-only, unaccepted rebuild as a problem.
 pub(crate) fn problem(tables: &impl ReadTables) -> Result<Option<findings::Finding>, Error> {
-    let is_pending = queries::rebuild_pending(tables).map_err(fault)?;
+    let is_pending = queries::rebuild_pending(tables)?;
     Ok(is_pending.then(|| findings::Finding::new(Code::RebuildPending, PENDING)))
 }
 
 fn last_rebuild(tables: &impl ReadTables) -> Result<Rebuild, Error> {
-    let Some(record) = queries::rebuild(tables).map_err(fault)? else {
+    let Some(record) = queries::rebuild(tables)? else {
         return Err(Error::NotFound(
             "no rebuild found: this cluster was not rebuilt, or the report was deleted".to_owned(),
         ));

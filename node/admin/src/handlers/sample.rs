@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use api_admin::port::Error;
 use futures_util::future::try_join_all;
 use node_server::lifecycle::chain;
 use node_storage::replicas::AttachedBackend;
@@ -12,7 +11,8 @@ use raft_types::records::{Replica, ReplicaState};
 use raft_types::{BackendId, ClusterId, PhysicalKey};
 use tokio::time::timeout;
 
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 use crate::handlers::objects::physical_key;
 
 /// Sample size. The loss of a fifth of all replicas goes undetected less than once in a million checks.
@@ -69,7 +69,7 @@ fn draw(
     let mut copies = Vec::new();
     let mut after = None;
     for _ in 0..PAGES {
-        let page = queries::blobs_after(tables, after, PAGE).map_err(fault)?;
+        let page = queries::blobs_after(tables, after, PAGE)?;
         after = page.last().map(|(blob, _)| *blob);
         for (blob, row) in page {
             for replica in row.replicas {

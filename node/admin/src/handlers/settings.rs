@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::port::{AdminCaller, ApplyMode, ApplySettings, Difference, Error, Settings, SettingsApplied};
+use api_admin::port::{AdminCaller, ApplyMode, ApplySettings, Difference, Settings, SettingsApplied};
 use node_cluster::attachment::open::enter_backend;
 use node_cluster::attachment::standalone_disk::check_disk;
 use node_cluster::settings::agreement::SettingsError;
@@ -18,8 +18,9 @@ use raft_machine::queries;
 use raft_types::records::SettingsRecord;
 use tokio::time::Instant;
 
+use crate::base::error::Error;
 use crate::base::roles::Permission;
-use crate::base::service::{AdminService, fault, is_recent, name_of, no_outcome};
+use crate::base::service::{AdminService, is_recent, name_of};
 use crate::handlers::tenants::name_refused;
 use crate::{LONGEST_WAIT, LOOK_EVERY};
 
@@ -99,7 +100,7 @@ impl AdminService {
         for backend in &new.backends {
             let name = &backend.name;
             let is_added = backend.node().is_none() && old.backends.iter().all(|known| known.name != *name);
-            if is_added && was_removed(&self.metadata, name).map_err(fault)? {
+            if is_added && was_removed(&self.metadata, name)? {
                 enter_backend(&self.metadata, backend).await.map_err(|error| {
                     Error::Unavailable(format!(
                         "the settings are applied, but backend {name} is not attached; run `holdfast admin backends \
@@ -133,13 +134,13 @@ impl AdminService {
         {
             warnings::add(demo_warnings(&old, new));
         }
-        self.agreement.revision().map_err(fault)
+        Ok(self.agreement.revision()?)
     }
 
     /// The current settings and the node that proposed them.
     pub(crate) async fn present(&self) -> Result<(SettingsRecord, String), Error> {
         self.query(|tables| {
-            let present = queries::settings(tables).map_err(fault)?;
+            let present = queries::settings(tables)?;
             let present =
                 present.ok_or_else(|| Error::NotFound("the cluster has no settings yet".to_owned()))?;
             let taken_by = name_of(tables, present.node)?;
@@ -156,7 +157,7 @@ impl AdminService {
             let view = self.metadata.local();
             let mut waiting = Vec::new();
             let mut may_come = false;
-            for (node, record) in queries::nodes(&view).map_err(fault)? {
+            for (node, record) in queries::nodes(&view)? {
                 if node == self.agreement.node {
                     // Its own report may be late. The revision is 0 while it does not follow the settings.
                     let own = self.local_status.describe(0, 0).settings_revision;
@@ -219,7 +220,7 @@ pub(crate) fn refused(error: SettingsError) -> Error {
         SettingsError::Names(error) => name_refused(error),
         SettingsError::Buckets(_) => Error::Unavailable(chain(&error)),
         SettingsError::Changed => Error::Changed(error.to_string()),
-        SettingsError::Execute(error) => no_outcome(&error),
+        SettingsError::Execute(error) => error.into(),
         error => unreadable(error),
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api_admin::authenticated_admin;
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use api_admin::proto::targets_server::Targets;
 use api_admin::proto::{
     AddTargetRequest, ListTargetsRequest, SkipEventRequest, SkippedEvent, TargetGrant, TargetList,
@@ -20,7 +20,8 @@ use serde_json::{Value as Json, json};
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 use crate::handlers::settings::refused;
 
 /// How long a change waits for every reachable node to apply it.
@@ -115,9 +116,9 @@ fn skip(
     target: String,
     number: u64,
 ) -> Result<(FeedChange, SkippedEvent), Error> {
-    let record = feed::record(tables, bucket).map_err(fault)?;
+    let record = feed::record(tables, bucket)?;
     let record = record.filter(|record| record.delivered(&target) == number);
-    let Some((record, event)) = record.zip(feed::event(tables, bucket, number).map_err(fault)?) else {
+    let Some((record, event)) = record.zip(feed::event(tables, bucket, number)?) else {
         let problem = format!("event {number} is not the target's next; see `holdfast admin status`");
         return Err(Error::Refused(problem));
     };

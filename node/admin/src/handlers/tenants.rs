@@ -1,7 +1,6 @@
 //! The services of `api/proto/tenants.proto`.
 
 use api_admin::authenticated_admin;
-use api_admin::port::Error;
 use api_admin::proto::directory_server::Directory;
 use api_admin::proto::tenants_server::Tenants;
 use api_admin::proto::{BlockedBucket, BucketOwner, ListPeopleRequest, People, Person, ReleasedName};
@@ -22,7 +21,8 @@ use raft_types::{BucketId, BucketName, PrincipalName};
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, Seen, fault, no_outcome, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, Seen, require};
 use crate::handlers::reach::Changed;
 
 #[tonic::async_trait]
@@ -31,7 +31,7 @@ impl Directory for Administrator {
         let mut list = People::default();
         for (name, record) in self
             .service()?
-            .query(|tables| queries::people(tables).map_err(fault))
+            .query(|tables| Ok(queries::people(tables)?))
             .await?
         {
             let mut person = Person::default();
@@ -68,23 +68,7 @@ impl Tenants for Administrator {
             .edit_bucket(&seen, Edit::Owner(SetBucketOwner::new(id, owner.clone())))
             .await?;
         audit!(WARN, "admin.bucket_owner", %admin, bucket = %bucket.name, previous_owner = %bucket.owner, %owner, "admin changed the owner of a bucket");
-        let history = raft_machine::history::record(&seen, id).map_err(fault)?;
-        let has_past = history.versions > 0 || history.newest_snapshot.is_some();
-        if has_past && owner != bucket.owner && owner.as_str() != OPERATOR {
-            node_cluster::warnings::add([format!(
-                "{owner} can also read the bucket's deleted and overwritten objects and its snapshots; to erase a \
-                 key from them, use `holdfast admin buckets history purge`"
-            )]);
-        }
-        for &(kind, _) in KINDS {
-            let before = queries::document(&seen, id, kind).map_err(fault)?;
-            let after = queries::document(&service.metadata.local(), id, kind).map_err(fault)?;
-            if before.is_some() && after.is_none() {
-                let warning =
-                    format!("the bucket's {kind:?} rules were removed; to keep sending, store them again");
-                node_cluster::warnings::add([warning.to_lowercase()]);
-            }
-        }
+        service.warn_of_new_owner(&seen, id, &bucket, &owner)?;
         service
             .warn_of_remaining_access(seen, Changed::user(bucket.owner.as_str()))
             .await;
@@ -147,6 +131,34 @@ impl Tenants for Administrator {
 }
 
 impl AdminService {
+    /// Warns of what a bucket's new owner can read, and of the rules that the change has removed since `seen`.
+    fn warn_of_new_owner(
+        &self,
+        seen: &View,
+        id: BucketId,
+        bucket: &BucketRecord,
+        owner: &PrincipalName,
+    ) -> Result<(), Error> {
+        let history = raft_machine::history::record(seen, id)?;
+        let has_past = history.versions > 0 || history.newest_snapshot.is_some();
+        if has_past && *owner != bucket.owner && owner.as_str() != OPERATOR {
+            node_cluster::warnings::add([format!(
+                "{owner} can also read the bucket's deleted and overwritten objects and its snapshots; to erase a \
+                 key from them, use `holdfast admin buckets history purge`"
+            )]);
+        }
+        for &(kind, _) in KINDS {
+            let before = queries::document(seen, id, kind)?;
+            let after = queries::document(&self.metadata.local(), id, kind)?;
+            if before.is_some() && after.is_none() {
+                let warning =
+                    format!("the bucket's {kind:?} rules were removed; to keep sending, store them again");
+                node_cluster::warnings::add([warning.to_lowercase()]);
+            }
+        }
+        Ok(())
+    }
+
     /// A user's name, and whether that user exists. Fails below level 6.
     pub(crate) async fn tenant(&self, name: &str) -> Result<(PrincipalName, bool), Error> {
         let name = PrincipalName::new(name).map_err(|error| Error::Invalid(error.to_string()))?;
@@ -156,7 +168,7 @@ impl AdminService {
             let granted = agreement
                 .read(tables)
                 .map_err(|error| Error::Internal(error.to_string()))?;
-            let resolved = people::resolve(tables, &*granted.policy, name.as_str()).map_err(fault)?;
+            let resolved = people::resolve(tables, &*granted.policy, name.as_str())?;
             let name = PrincipalName::new(resolved).unwrap_or(name);
             let exists = granted.policy.has_user(name.as_str());
             Ok((name, exists))
@@ -168,7 +180,7 @@ impl AdminService {
         let name = BucketName::new(name).map_err(|error| Error::Invalid(error.to_string()))?;
         self.query(move |tables| {
             require(tables, Feature::BucketConfiguration)?;
-            let found = queries::bucket_by_name(tables, &name).map_err(fault)?;
+            let found = queries::bucket_by_name(tables, &name)?;
             let (id, record) = found.ok_or_else(|| Error::NotFound(format!("there is no bucket {name}")))?;
             Ok((tables.clone(), id, record))
         })
@@ -183,7 +195,7 @@ impl AdminService {
         bucket: &BucketRecord,
         owner: &PrincipalName,
     ) -> Result<(), Error> {
-        let mut grants = names::access_documents(seen, id, bucket).map_err(fault)?.grants;
+        let mut grants = names::access_documents(seen, id, bucket)?.grants;
         if grants.is_empty() {
             return Ok(());
         }
@@ -202,7 +214,7 @@ impl AdminService {
 pub(crate) fn name_refused(error: NameError) -> Error {
     match error {
         NameError::Taken(why) => Error::Refused(why),
-        NameError::Execute(error) => no_outcome(&error),
+        NameError::Execute(error) => error.into(),
         other => Error::Internal(chain(&other)),
     }
 }

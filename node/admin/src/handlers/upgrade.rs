@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api_admin::port::{Admin, Error, LevelFeature, NodeLevels, Upgrade};
+use api_admin::port::{Admin, LevelFeature, NodeLevels, Upgrade};
 use node_common::audit;
 use node_config::protection;
 use node_server::lifecycle::chain;
@@ -16,9 +16,8 @@ use raft_types::{FeatureLevel, NodeId, SessionId};
 use tokio::time::{Instant, sleep};
 
 use crate::LOOK_EVERY;
-use crate::base::service::{
-    AdminService, RECENT, ReceivedReport, by_node, fault, is_recent, name_of, no_outcome,
-};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, RECENT, ReceivedReport, by_node, is_recent, name_of};
 
 impl AdminService {
     pub(crate) async fn upgrade(&self) -> Result<Upgrade, Error> {
@@ -102,7 +101,7 @@ impl AdminService {
             known_to: levels.sessions(),
         };
         let executed = self.metadata.execute(Command::RaiseFeatureLevel(raise)).await;
-        match executed.map_err(|error| no_outcome(&error))? {
+        match executed? {
             Outcome::Done => {
                 audit!(INFO, "admin.upgrade.finalize", %admin, level = %levels.newest(), "admin raised the feature level");
                 if !levels.present.has(Feature::DefaultProtection) {
@@ -135,8 +134,8 @@ impl AdminService {
         };
         let node = self.agreement.node;
         self.query(move |tables| {
-            let identity = queries::identity(tables).map_err(fault)?;
-            let nodes = queries::nodes(tables).map_err(fault)?;
+            let identity = queries::identity(tables)?;
+            let nodes = queries::nodes(tables)?;
             let mut received = by_node(&nodes, &reports);
             received.entry(node).or_insert(own);
             Ok(Levels {

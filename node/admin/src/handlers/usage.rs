@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use api_admin::port::Error;
 use api_admin::proto::usage_server::Usage;
 use api_admin::proto::{
     Activity, ActivityInterval, BackendUsage, BudgetForecast, BudgetUsage, ClientUsage, GetActivityRequest,
@@ -21,7 +20,8 @@ use raft_types::records::{BackendState, Counts, Limit, Resource, Subject, UsageR
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, fault, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, require};
 
 const MAX_PAGE: usize = 1_000;
 /// A forecast takes the usage so far to have lasted at least this long, so that a first burst is not extrapolated.
@@ -88,7 +88,7 @@ impl Usage for Administrator {
         service.report_own_usage().await;
         let rows = service.query(move |tables| {
             require(tables, Feature::Budgets)?;
-            queries::usage_page(tables, month, subject, after, MAX_PAGE).map_err(fault)
+            Ok(queries::usage_page(tables, month, subject, after, MAX_PAGE)?)
         });
         let rows = rows.await?;
         let next = rows.get(MAX_PAGE - 1).map(|(id, _)| *id);
@@ -164,16 +164,16 @@ fn backends(
 ) -> Result<Vec<BackendUsage>, Error> {
     let unlisted = BudgetSettings::default();
     let mut all = Vec::new();
-    let mut rows = queries::backends(tables).map_err(fault)?;
+    let mut rows = queries::backends(tables)?;
     rows.sort_by_key(|(_, row)| row.state == BackendState::Removed);
     for (id, row) in rows {
         let settings = policy.budgets.get(&row.name).unwrap_or(&unlisted);
         let current = settings.billing.month_at(now);
         let month = month.unwrap_or(current);
-        let mut usage = queries::backend_usage(tables, id, month).map_err(fault)?;
+        let mut usage = queries::backend_usage(tables, id, month)?;
         let mut average_replica = 0;
         if month == current {
-            let counters = queries::backend_counters(tables, id).map_err(fault)?;
+            let counters = queries::backend_counters(tables, id)?;
             usage.stored_bytes = counters.used();
             average_replica = counters.stored_bytes / counters.replicas.max(1);
         }

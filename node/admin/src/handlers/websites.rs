@@ -1,7 +1,6 @@
 //! The `Websites` service of `api/proto/websites.proto`.
 
 use api_admin::authenticated_admin;
-use api_admin::port::Error;
 use api_admin::proto::websites_server::Websites;
 use api_admin::proto::{BucketWebsite, PublishWebsiteRequest, WebsiteHost};
 use api_s3::port::BucketName;
@@ -18,7 +17,8 @@ use raft_types::website::AssignHost;
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{fault, require};
+use crate::base::error::Error;
+use crate::base::service::require;
 use crate::handlers::history::shared::{as_owner, gateway_failed};
 
 const MAX_HOSTS: usize = 1_000;
@@ -54,7 +54,7 @@ impl Websites for Administrator {
         }
         audit!(INFO, "admin.website", %admin, %bucket, published = !request.unpublish, "admin changed a website");
         let config = service.config.clone();
-        let described = service.query(move |tables| describe(tables, &config, id).map_err(fault));
+        let described = service.query(move |tables| Ok(describe(tables, &config, id)?));
         let (website, warnings) = described.await?;
         node_cluster::warnings::add(warnings);
         Ok(Response::new(website))
@@ -94,13 +94,13 @@ fn assignment(
     }
     if let Some(label) = domain.and_then(|domain| host.strip_suffix(domain)?.strip_suffix('.'))
         && let Ok(name) = label.parse::<raft_types::BucketName>()
-        && let Some((named, _)) = queries::bucket_by_name(tables, &name).map_err(fault)?
+        && let Some((named, _)) = queries::bucket_by_name(tables, &name)?
         && bucket.is_some_and(|bucket| bucket != named)
     {
         let problem = format!("{host} is the address of bucket {name}; choose another host");
         return Err(Error::Refused(problem));
     }
-    let hosts = queries::website_hosts(tables).map_err(fault)?;
+    let hosts = queries::website_hosts(tables)?;
     let holder = hosts.iter().find(|(known, _)| *known == host);
     let problem = match (holder, bucket) {
         (None, None) => format!("{host} is not assigned"),

@@ -8,7 +8,7 @@ mod monitor;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api_admin::port::{ClusterStatus, Difference, Error, NodeReport, NodeStatus, Role, Vote};
+use api_admin::port::{ClusterStatus, Difference, NodeReport, NodeStatus, Role, Vote};
 use api_admin::proto::{Assessment, Health, StatusFinding};
 use consequences::omit_disks_of_unreachable_nodes;
 use health::Findings;
@@ -26,7 +26,8 @@ use raft_types::{BackendId, NodeId};
 
 use crate::base::administrator::Administrator;
 use crate::base::census::Caller;
-use crate::base::service::{AdminService, ReceivedReport, by_node, fault, is_recent};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, ReceivedReport, by_node, is_recent};
 
 /// Free space below which `status` warns, or a quarter of a small disk. The log grows while a node is down.
 const LOW_DISK: u64 = 1 << 30;
@@ -40,8 +41,8 @@ pub(crate) struct Tables {
 impl Tables {
     pub(crate) fn read(view: &View) -> Self {
         Self {
-            nodes: queries::nodes(view).map_err(fault),
-            backends: queries::backends(view).map_err(fault),
+            nodes: queries::nodes(view).map_err(Error::from),
+            backends: queries::backends(view).map_err(Error::from),
         }
     }
 }
@@ -125,7 +126,7 @@ impl AdminService {
         let has_tables = unchecked.is_empty();
         let identity = checked(
             "feature level",
-            queries::identity(&view).map_err(fault),
+            queries::identity(&view).map_err(Error::from),
             &mut unchecked,
         );
         let incidents = queries::counters(&view).map(|counters| counters.incidents);
@@ -148,7 +149,7 @@ impl AdminService {
             overview,
             nodes,
             backends,
-            incidents: checked("incidents", incidents.map_err(fault), &mut unchecked),
+            incidents: checked("incidents", incidents.map_err(Error::from), &mut unchecked),
             now_ms: SystemClock.now().0,
         };
         let mut status = facts.status();
@@ -179,7 +180,7 @@ impl AdminService {
         let last_backup = checked("last backup", last_backup_ms(&view), &mut found);
         status.backup_age_ms = last_backup.map(|written| facts.now_ms.saturating_sub(written));
 
-        let census = census.map_err(fault);
+        let census = census.map_err(Error::from);
         let census = census.as_ref().map(Option::as_ref).map_err(Error::clone);
         let mut findings = if has_tables {
             Findings::of(self, &view, &facts, census, changed_since_kit)
@@ -296,17 +297,14 @@ fn checked<T: Default>(name: &str, outcome: Result<T, Error>, found: &mut Vec<Fi
 }
 
 fn conflict(view: &View) -> Result<Option<Finding>, Error> {
-    let problem = ConflictState::read(view).map_err(fault)?.problem();
+    let problem = ConflictState::read(view)?.problem();
     Ok(problem.map(|what| Finding::new(Code::MetadataConflict, what)))
 }
 
 /// When the newest backup was written, whether manual or automatic.
 fn last_backup_ms(view: &View) -> Result<Option<u64>, Error> {
-    let manual = queries::backups(view)
-        .map_err(fault)?
-        .completed
-        .map(|mark| mark.at.0);
-    let automatic = Position::read(view).map_err(fault)?.newest_ms();
+    let manual = queries::backups(view)?.completed.map(|mark| mark.at.0);
+    let automatic = Position::read(view)?.newest_ms();
     Ok(manual.max((automatic > 0).then_some(automatic)))
 }
 

@@ -1,6 +1,5 @@
 //! Copying the buckets and users of another server. The documents are as MinIO returns them.
 
-use api_admin::port::Error;
 use api_admin::proto::{CopiedBucket, CopyBucketRequest, ImportUserRequest, ImportedKey, ImportedUser};
 use api_s3::documents::{BucketDocuments, Ownership, PublicAccessBlock};
 use bytes::Bytes;
@@ -16,7 +15,7 @@ use raft_types::{BucketName, PrincipalName};
 
 use super::{admin_service, file};
 use crate::AdminService;
-use crate::base::error::HandlerError;
+use crate::base::error::Error;
 use crate::handlers::accounts::source::SourceBucket;
 
 const SETTINGS: &str = "
@@ -84,9 +83,7 @@ impl Fixture {
         request.name = "bob".to_owned();
         request.keys = vec![key];
         request.policies = vec![UPLOADS.to_owned()];
-        Box::pin(self.service.import_user(&request))
-            .await
-            .map_err(HandlerError::into_released)
+        Box::pin(self.service.import_user(&request)).await
     }
 
     async fn bucket(&self) -> Option<(BucketRecord, BucketDocuments)> {

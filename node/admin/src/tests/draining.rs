@@ -1,6 +1,6 @@
 //! Backend lifecycle: attach, drain, cancel, remove and abandon.
 
-use api_admin::port::{Admin, BackendAction, ChangeBackend, Drain, Error, ListLosses};
+use api_admin::port::{Admin, BackendAction, ChangeBackend, Drain, ListLosses};
 use api_admin::proto::Retirement;
 use api_s3::port::WriteConditions;
 use node_backend::fault::{Fault, When};
@@ -16,6 +16,7 @@ use raft_types::records::BackendState;
 
 use super::admin_service;
 use super::findings::shows;
+use crate::base::error::Error;
 
 const IDENTITY: &str = ".holdfast/identity";
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use api_admin::port::Error;
 use futures_util::TryStreamExt;
 use node_cluster::backup::SealedReader;
 use node_common::ScrubMode;
@@ -24,6 +23,7 @@ use raft_types::rules::JobRow;
 use super::admin_service;
 use super::status::{assess, of, received, seat};
 use crate::base::census::Caller;
+use crate::base::error::Error;
 use crate::status::health::Findings;
 use crate::status::{Assessed, Facts, Tables};
 use crate::{AdminService, Administrator};

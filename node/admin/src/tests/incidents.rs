@@ -1,9 +1,10 @@
 //! Invariant violations are reported until they are dismissed.
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use node_storage::testing::{Fate, World, bytes};
 
 use super::admin_service;
+use crate::base::error::Error;
 
 #[tokio::test]
 async fn an_incident_is_told_until_it_is_dismissed() {

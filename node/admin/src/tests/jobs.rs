@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_admin::port::{Admin, ControlJob, Error, Job, JobAction};
+use api_admin::port::{Admin, ControlJob, Job, JobAction};
 use node_backend::fault::{Fault, When};
 use node_backend::{ErrorKind, Operation};
 use node_common::findings::Code;
@@ -11,6 +11,7 @@ use node_storage::testing::{Options, World, bytes, until};
 
 use super::admin_service;
 use super::findings::shows;
+use crate::base::error::Error;
 
 const HOUR: Duration = Duration::from_secs(3600);
 

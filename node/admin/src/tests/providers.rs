@@ -1,9 +1,10 @@
 //! Probes, and what budgets mean for the failures that the cluster can survive.
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use node_storage::testing::{Options, World, bytes};
 
 use super::admin_service;
+use crate::base::error::Error;
 
 #[tokio::test]
 async fn a_probe_reports_an_unknown_backend_as_missing() {

@@ -1,9 +1,10 @@
 //! Read-only admin queries.
 
-use api_admin::port::{BackendState, Error, ReplicaState, Role, StatObject};
+use api_admin::port::{BackendState, ReplicaState, Role, StatObject};
 use node_storage::testing::{Options, World, bytes};
 
 use super::admin_service;
+use crate::base::error::Error;
 
 fn of(world: &World, key: &str) -> StatObject {
     let (_, bucket) = raft_machine::queries::buckets_after(&world.metadata.local(), None, 1)

@@ -1,6 +1,6 @@
 //! Showing and replacing the cluster settings.
 
-use api_admin::port::{AdminCaller, ApplyMode, ApplySettings, Error};
+use api_admin::port::{AdminCaller, ApplyMode, ApplySettings};
 use node_backend::identity::Identity;
 use node_backend::{BackendKey, KeyPrefix};
 use node_config::ClusterSettings;
@@ -9,6 +9,7 @@ use raft_types::{BackendId, BackendNonce, ClusterId};
 
 use super::{admin_service, file};
 use crate::AdminService;
+use crate::base::error::Error;
 
 const USED: &str = "{name: memory-1, type: memory}";
 

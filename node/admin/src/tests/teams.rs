@@ -13,7 +13,7 @@ use tonic::Code;
 use super::cluster;
 use super::users::request;
 use crate::Administrator;
-use crate::base::error::HandlerError;
+use crate::base::error::Error;
 use crate::base::service::Seen;
 
 fn policy(action: &str, path: &str) -> String {
@@ -75,28 +75,19 @@ async fn refusals_keep_their_cause() {
         ..UserChange::default()
     };
     let status = admin.create_user(request(again)).await.unwrap_err();
-    assert!(matches!(
-        HandlerError::cause_of(&status),
-        Some(HandlerError::AlreadyExists(_))
-    ));
+    assert!(matches!(Error::cause_of(&status), Some(Error::AlreadyExists(_))));
 
     let group = EntityChange::new("group", "team", |group| group.create = true);
     admin.change_entity(request(group.clone())).await.unwrap();
     let status = admin.change_entity(request(group)).await.unwrap_err();
-    assert!(matches!(
-        HandlerError::cause_of(&status),
-        Some(HandlerError::AlreadyExists(_))
-    ));
+    assert!(matches!(Error::cause_of(&status), Some(Error::AlreadyExists(_))));
 
     let grants = EntityChange::new("group", "team", |group| {
         let grant = |number| EntityGrant::new(format!("bucket-{number}"), false);
         group.grant.extend((0..101).map(grant));
     });
     let status = admin.change_entity(request(grants)).await.unwrap_err();
-    assert!(matches!(
-        HandlerError::cause_of(&status),
-        Some(HandlerError::LimitExceeded(_))
-    ));
+    assert!(matches!(Error::cause_of(&status), Some(Error::LimitExceeded(_))));
 
     let broken = EntityChange::new("policy", "broken", |policy| {
         policy.create = true;
@@ -104,8 +95,8 @@ async fn refusals_keep_their_cause() {
     });
     let status = admin.change_entity(request(broken)).await.unwrap_err();
     assert!(matches!(
-        HandlerError::cause_of(&status),
-        Some(HandlerError::MalformedPolicy(_))
+        Error::cause_of(&status),
+        Some(Error::MalformedPolicy(_))
     ));
 }
 

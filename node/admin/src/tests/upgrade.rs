@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use node_common::findings::Code;
 use node_storage::node_report::About;
 use node_storage::testing::{Options, World, bytes};
@@ -12,6 +12,7 @@ use raft_types::{FeatureLevel, NodeId, SessionId};
 use super::admin_service;
 use super::findings::shows;
 use super::status::{node, received};
+use crate::base::error::Error;
 use crate::base::service::ReceivedReport;
 use crate::handlers::upgrade::Levels;
 

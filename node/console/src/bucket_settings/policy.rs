@@ -3,7 +3,6 @@
 use api_s3::documents::{MAX_POLICY_BYTES, Permission, Policy};
 use api_s3::port::{BucketName, BucketSettings};
 use maud::{Markup, html};
-use node_admin::base::service::fault;
 use node_cluster::warnings;
 use node_common::human::printable;
 use node_identity::grants::people;
@@ -211,7 +210,7 @@ pub(super) async fn share(context: &ConsoleContext<'_>, bucket: &BucketName) -> 
     if user.is_empty() {
         return Err(Problem::invalid("Invalid user: enter the name of a user."));
     }
-    let user = people::resolve(&context.tables(), &*context.policy, user).map_err(fault)?;
+    let user = people::resolve(&context.tables(), &*context.policy, user)?;
     let grant = Grant {
         user: Some(&user),
         prefix: params.get("prefix"),

@@ -5,7 +5,6 @@ use api_s3::documents::Permission;
 use api_s3::documents::website::Website;
 use api_s3::port::{BucketName, BucketSettings, Error};
 use maud::{Markup, html};
-use node_admin::base::service::fault;
 use node_admin::handlers::websites::describe;
 use node_storage::objects::{may_have_lost_website, website_revision};
 use raft_machine::queries;
@@ -32,13 +31,12 @@ struct Loaded {
 fn load(view: &BucketView<'_>, settings: &BucketSettings) -> Result<Loaded, Problem> {
     let tables = view.context.tables();
     let bucket = raft_types::BucketName::new(view.bucket.as_str()).map_err(Problem::internal)?;
-    let found = queries::bucket_by_name(&tables, &bucket).map_err(fault)?;
+    let found = queries::bucket_by_name(&tables, &bucket)?;
     let (id, _) = found.ok_or(Error::NoSuchBucket)?;
-    let (site, warnings) = describe(&tables, view.context.console.services.config()?, id).map_err(fault)?;
-    let document = queries::document(&tables, id, DocumentKind::Website).map_err(fault)?;
+    let (site, warnings) = describe(&tables, view.context.console.services.config()?, id)?;
+    let document = queries::document(&tables, id, DocumentKind::Website)?;
     let text = document.map(|document| document.text).unwrap_or_default();
-    let was_site =
-        !site.is_configured && may_have_lost_website(&tables, id, &settings.documents).map_err(fault)?;
+    let was_site = !site.is_configured && may_have_lost_website(&tables, id, &settings.documents)?;
     Ok(Loaded {
         site,
         warnings,

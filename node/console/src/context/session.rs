@@ -13,7 +13,7 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use http::{HeaderMap, StatusCode};
 use node_admin::base::roles;
-use node_admin::base::service::{fault, no_outcome, require};
+use node_admin::base::service::require;
 use node_common::audit;
 use node_config::{OPERATOR, Secret};
 use node_crypto::{ClusterSecret, Purpose};
@@ -391,7 +391,7 @@ impl ConsoleContext<'_> {
         let found = tables
             .query(move |tables| queries::is_logged_out(tables, expires, id))
             .await;
-        Ok(found.map_err(fault)?)
+        Ok(found?)
     }
 
     pub(crate) async fn log_out(&self) -> Result<Reply, Problem> {
@@ -399,15 +399,7 @@ impl ConsoleContext<'_> {
             expires: MillisUtc(self.claims.expires_ms),
             id: self.claims.id,
         });
-        match self
-            .console
-            .stores
-            .parts()
-            .metadata
-            .execute(command)
-            .await
-            .map_err(|error| no_outcome(&error))?
-        {
+        match self.console.stores.parts().metadata.execute(command).await? {
             Outcome::Done => audit!(
                 INFO,
                 "console.logout",

@@ -2,7 +2,6 @@
 
 use api_admin::proto::{RestoreObjectsRequest, RestoreRequest, RulesAtDeletion};
 use http::StatusCode;
-use node_admin::base::service::fault;
 use raft_types::BucketId;
 
 use super::run::{Run, Stage};
@@ -59,7 +58,7 @@ pub(crate) async fn step(context: &ConsoleContext<'_>) -> Result<Done, Problem> 
 
 fn current_window(context: &ConsoleContext<'_>, run: &Run) -> Result<u64, Problem> {
     let record = raft_machine::history::record(&context.tables(), BucketId(run.plan.bucket_id));
-    Ok(record.map_err(fault)?.window_millis)
+    Ok(record?.window_millis)
 }
 
 async fn advance(context: &ConsoleContext<'_>, mut run: Run) -> Result<Done, Problem> {

@@ -6,7 +6,6 @@ use api_s3::port::{Client, Error};
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use maud::html;
-use node_admin::base::service::fault;
 use node_common::human::span;
 use node_config::parse_duration;
 use node_server::lifecycle::ConsoleClient;
@@ -47,7 +46,7 @@ pub(crate) async fn create(context: &ConsoleContext<'_>) -> Result<Done, Problem
     let name = BucketName::new(object.bucket.as_str()).map_err(Problem::invalid)?;
     let (tables, _) = context.console.state(false).await?;
     let bucket = tables.query(move |tables| identity(tables, &name)).await;
-    let bucket = bucket.map_err(fault)?.ok_or(Error::NoSuchBucket)?;
+    let bucket = bucket?.ok_or(Error::NoSuchBucket)?;
     let query = url(
         "",
         &["bucket", "key", "version"].map(|name| (name, context.params.get(name))),
@@ -91,7 +90,7 @@ async fn check(context: &ConsoleContext<'_>) -> Result<(), Problem> {
             Ok(queries::bucket(tables, id)?.is_some())
         }),
     });
-    let refusal = match is_same_bucket.await.map_err(fault)? {
+    let refusal = match is_same_bucket.await? {
         false => link_revoked(),
         true if policy.blocks_public_access() => blocked(),
         true => return Ok(()),

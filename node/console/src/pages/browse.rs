@@ -6,7 +6,6 @@ use api_s3::port::{
     Versioning,
 };
 use maud::{Markup, html};
-use node_admin::base::service::fault;
 use node_common::human::{bytes, moment, printable};
 use node_storage::objects::{BucketRights, granted_prefixes};
 use raft_machine::{Fault, ReadTables, queries};
@@ -60,7 +59,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         &["Name", ">Size", "Modified", ""]
     };
 
-    let is_versioning_declared = declares_versioning(&context.tables(), bucket).map_err(fault)?;
+    let is_versioning_declared = declares_versioning(&context.tables(), bucket)?;
     let folder = folder_of(prefix);
     let is_empty = rows.0.is_empty();
     let content = html! {

@@ -1,7 +1,6 @@
 //! The deleted buckets that history can bring back.
 
 use maud::{Markup, html};
-use node_admin::base::service::fault;
 use node_common::human::{bytes, moment};
 use raft_machine::history::{records_after, retained_bytes};
 
@@ -21,14 +20,14 @@ pub(super) async fn list(context: &ConsoleContext<'_>, search: &str) -> Result<M
     let view = context.tables();
     let records = raft_time::spawn_blocking(move || records_after(&view, None, usize::MAX)).await;
     let mut rows = Vec::new();
-    for (id, record) in records.map_err(Problem::internal)?.map_err(fault)? {
+    for (id, record) in records.map_err(Problem::internal)?? {
         if let Some(deleted) = &record.deleted
             && let Some(start) = earliest(context, &record)
             && record.expires_before(context.expiry_now()) <= deleted.time
             && deleted.record.name.as_str().contains(search)
         {
             let name = deleted.record.name.as_str();
-            let retained = retained_bytes(&context.tables(), id, &record).map_err(fault)?;
+            let retained = retained_bytes(&context.tables(), id, &record)?;
             let link = url(
                 "restore-past",
                 &[

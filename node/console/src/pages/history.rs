@@ -1,7 +1,6 @@
 //! A bucket's history window and snapshots.
 
 use maud::{Markup, html};
-use node_admin::base::service::fault;
 use node_common::human::{bytes, moment, span};
 use node_storage::objects::alias::snapshot_alias;
 use raft::{Clock, SystemClock};
@@ -70,7 +69,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
 }
 
 fn snapshots(context: &ConsoleContext<'_>, bucket: &BucketHistory) -> Result<Markup, Problem> {
-    let mut all = raft_machine::history::snapshots(&context.tables(), bucket.id).map_err(fault)?;
+    let mut all = raft_machine::history::snapshots(&context.tables(), bucket.id)?;
     all.sort_by_key(|(_, snapshot)| snapshot.at.time);
     let rows = html! {
         @for (name, snapshot) in all.iter().rev() {

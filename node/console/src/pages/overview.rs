@@ -3,7 +3,6 @@
 use api_admin::port::{ClusterStatus, NodeStatus, Role};
 use api_admin::proto::{Activity, ActivityInterval, GetActivityRequest, Health, RestorableSpan};
 use maud::{Markup, html};
-use node_admin::base::service::fault;
 use node_common::human::{bytes, moment, span};
 use raft_machine::{Fault, ReadTables, history, queries};
 
@@ -71,7 +70,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let totals = raft_time::spawn_blocking(move || Totals::read(&view)).await;
     let totals = totals
         .map_err(Problem::internal)
-        .and_then(|read| read.map_err(|error| Problem::from(fault(error))));
+        .and_then(|read| read.map_err(Problem::from));
     let parts = Parts {
         capacity,
         totals,

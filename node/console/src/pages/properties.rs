@@ -3,7 +3,6 @@
 use api_s3::documents::Permission;
 use api_s3::port::{BucketSettings, Error};
 use maud::{Markup, html};
-use node_admin::base::service::fault;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::Declaration;
 
@@ -41,7 +40,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let bucket = &browser.bucket;
     let rights = context.store.rights(bucket).await?;
 
-    let declaration = declaration(&context.tables(), bucket.as_str()).map_err(fault)?;
+    let declaration = declaration(&context.tables(), bucket.as_str())?;
     let view = BucketView {
         context,
         bucket,

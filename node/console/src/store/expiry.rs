@@ -4,7 +4,6 @@ use api_s3::documents::Lifecycle;
 use api_s3::port::{BucketName, Error, ObjectGateway, Operation};
 use bytes::Bytes;
 use http::Method;
-use node_admin::base::service::fault;
 use node_common::AutomationSettings;
 use node_storage::jobs::{Expired, ExpiredItem, ExpiryScan};
 use node_storage::metadata::ExpiryTime;
@@ -70,7 +69,7 @@ impl Store {
         };
         let policy = self.shared.parts().backends.policy();
         let scan = raft_time::spawn_blocking(move || query.run(&policy.automation, view.tables()));
-        Ok(scan.await.map_err(Problem::internal)?.map_err(fault)?)
+        Ok(scan.await.map_err(Problem::internal)??)
     }
 }
 

@@ -5,7 +5,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use api_admin::port::{AdminCaller, AdminRole, CredentialKind, Error};
+use api_admin::port::{AdminCaller, AdminRole, CredentialKind};
 use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
@@ -19,6 +19,7 @@ use tonic::Status;
 use tonic::service::Routes;
 
 use crate::base::administrator::Administrator;
+use crate::base::error::Error;
 
 /// Fails unless the row of `call` admits the caller.
 pub async fn authorize(node: &Administrator, caller: &AdminCaller, call: AdminCall) -> Result<(), Status> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_admin::port::{AdminCaller, AdminRole, CredentialKind, Error};
+use api_admin::port::{AdminCaller, AdminRole, CredentialKind};
 use node_common::audit;
 use node_storage::rows;
 use raft::View;
@@ -11,7 +11,7 @@ use raft_types::current::Feature;
 use raft_types::secrets::Credential;
 
 use crate::base::administrator::Administrator;
-use crate::base::service::fault;
+use crate::base::error::Error;
 
 const REVOKED: &str = "your certificate's name is revoked; ask for a certificate with another name";
 const UNCONFIRMED: &str = "the cluster currently has no leader that this node can reach, so it cannot check whether your \
@@ -159,7 +159,7 @@ impl Permission {
         let mut is_unknown = known.awaits_replay;
         if let Some(view) = known.state.map(|state| state.local_view()) {
             self.check_credential(admin, &view)?;
-            let identity = queries::identity(&view).map_err(fault)?;
+            let identity = queries::identity(&view)?;
             is_unknown &= identity.is_none_or(|identity| identity.feature_level.has(Feature::Secrets));
         }
         if is_unknown {
@@ -174,13 +174,10 @@ impl Permission {
         let why = if admin.credential() == CredentialKind::LocalSocket {
             return Ok(());
         } else if let Some(name) = admin.certificate_name()
-            && secrets::is_revoked(tables, Credential::Admin(name)).map_err(fault)?
+            && secrets::is_revoked(tables, Credential::Admin(name))?
         {
             REVOKED
-        } else if secrets::replacement(tables)
-            .map_err(fault)?
-            .is_some_and(|job| job.is_fenced())
-        {
+        } else if secrets::replacement(tables)?.is_some_and(|job| job.is_fenced()) {
             "remote administration is suspended during `keys shut-out`; run the command on a node"
         } else {
             return Ok(());
@@ -209,7 +206,7 @@ impl Permission {
 
 fn has_protected_history(tables: &View) -> Result<bool, Error> {
     for row in rows::histories(tables) {
-        let (_, history) = row.map_err(fault)?;
+        let (_, history) = row?;
         if history.is_protected || history.newest_snapshot.is_some() {
             return Ok(true);
         }

@@ -5,7 +5,7 @@ mod openapi;
 mod orchestrator;
 mod rpc;
 
-use api_admin::port::{AdminCaller, CredentialKind, Error};
+use api_admin::port::{AdminCaller, CredentialKind};
 use axum::body::Body;
 use axum::extract::Path;
 use axum::middleware::map_request;
@@ -26,6 +26,7 @@ use tonic::{Code, Status};
 use tower::ServiceExt;
 
 use crate::Administrator;
+use crate::base::error::Error;
 
 const PREFIX: &str = "/admin/api";
 

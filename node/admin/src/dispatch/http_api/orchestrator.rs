@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api_admin::port::{
-    AdminGateway, BackendAction, BackendState, ChangeBackend, ControlJob, Error, JobAction, StatObject,
+    AdminGateway, BackendAction, BackendState, ChangeBackend, ControlJob, JobAction, StatObject,
 };
 use api_admin::proto::keys_server::Keys;
 use api_admin::proto::usage_server::Usage;
@@ -23,6 +23,7 @@ use tonic::{Code, Request};
 use super::rpc::Caller;
 use super::{Json, Reply, ok, parse};
 use crate::LOOK_EVERY;
+use crate::base::error::Error;
 use crate::base::roles::AdminCall;
 
 /// How long a request waits for a job before it reports that the job goes on.

@@ -15,7 +15,6 @@ use tonic::{Request, Status};
 use super::shapes;
 use crate::base::administrator::Administrator;
 use crate::base::roles::{self, AdminCall};
-use crate::base::service::fault;
 
 pub(super) struct Call<'a> {
     pub(super) node: &'a Administrator,
@@ -101,7 +100,7 @@ impl Call<'_> {
         let missing = || Status::not_found(format!("there is no managed user {:?}", self.user_name()));
         let name = PrincipalName::new(self.user_name()).map_err(|_| missing())?;
         let service = self.node.service()?;
-        let user = service.query(move |tables| queries::user(tables, &name).map_err(fault));
+        let user = service.query(move |tables| Ok(queries::user(tables, &name)?));
         user.await?.ok_or_else(missing)
     }
 

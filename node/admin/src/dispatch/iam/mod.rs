@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 
 use self::call::Call;
 use crate::base::administrator::Administrator;
-use crate::base::error::HandlerError;
+use crate::base::error::Error;
 use crate::base::roles;
 use crate::base::service::require;
 
@@ -69,11 +69,11 @@ async fn admit(node: &Administrator, caller: &Caller) -> Result<AdminCaller, Sta
 
 /// Clients branch on these codes.
 fn iam_error(action: &str, error: &Status) -> IamError {
-    let (status, code) = match HandlerError::cause_of(error) {
-        Some(HandlerError::AlreadyExists(_)) => (StatusCode::CONFLICT, "EntityAlreadyExists"),
-        Some(HandlerError::LimitExceeded(_)) => (StatusCode::CONFLICT, "LimitExceeded"),
-        Some(HandlerError::MalformedPolicy(_)) => (StatusCode::BAD_REQUEST, "MalformedPolicyDocument"),
-        Some(HandlerError::Other(_)) | None => general_code(action, error.code()),
+    let (status, code) = match Error::cause_of(error) {
+        Some(Error::AlreadyExists(_)) => (StatusCode::CONFLICT, "EntityAlreadyExists"),
+        Some(Error::LimitExceeded(_)) => (StatusCode::CONFLICT, "LimitExceeded"),
+        Some(Error::MalformedPolicy(_)) => (StatusCode::BAD_REQUEST, "MalformedPolicyDocument"),
+        _ => general_code(action, error.code()),
     };
     IamError {
         status,
@@ -98,23 +98,19 @@ fn general_code(action: &str, code: Code) -> (StatusCode, &'static str) {
 
 #[cfg(test)]
 mod tests {
-    use api_admin::port::Error;
 
     use super::iam_error;
-    use crate::base::error::HandlerError;
+    use crate::base::error::Error;
 
     #[test]
     fn iam_code_follows_the_cause_and_not_the_message() {
-        let exists = HandlerError::already_exists("user ann");
+        let exists = Error::already_exists("user ann");
         let lookalike = Error::Refused(exists.to_string());
         for (error, code) in [
             (exists, "EntityAlreadyExists"),
-            (HandlerError::LimitExceeded(String::new()), "LimitExceeded"),
-            (
-                HandlerError::MalformedPolicy(String::new()),
-                "MalformedPolicyDocument",
-            ),
-            (lookalike.into(), "InvalidInput"),
+            (Error::LimitExceeded(String::new()), "LimitExceeded"),
+            (Error::MalformedPolicy(String::new()), "MalformedPolicyDocument"),
+            (lookalike, "InvalidInput"),
         ] {
             assert_eq!(iam_error("CreateUser", &error.into()).code, code);
         }

@@ -1,6 +1,5 @@
 //! Creates a bucket with the configuration of a remote's bucket.
 
-use api_admin::port::Error;
 use api_admin::proto::{CopiedBucket, CopyBucketRequest};
 use api_s3::documents::BucketDocuments;
 use node_config::{EncryptionMode, OPERATOR};
@@ -16,7 +15,8 @@ use raft_types::{BucketId, BucketName, PrincipalName};
 
 use super::bucket_policy::{BucketPolicy, PolicyReview};
 use super::source::SourceBucket;
-use crate::base::service::{AdminService, fault, no_outcome};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 use crate::handlers::tenants::name_refused;
 
 const DIFFERS: &str = "the bucket has another one here, which is kept";
@@ -115,7 +115,7 @@ impl AdminService {
                 .await?;
         }
         if let Some(lock) = plan.lock {
-            self.change_bucket(copied_lock::record(&seen, bucket, lock).map_err(fault)?)
+            self.change_bucket(copied_lock::record(&seen, bucket, lock)?)
                 .await?;
             self.configure_bucket(&seen, bucket, None, plan.lock).await?;
         }
@@ -126,12 +126,7 @@ impl AdminService {
     }
 
     pub(crate) async fn create_operator_bucket(&self, name: BucketName) -> Result<BucketId, Error> {
-        if self
-            .gateway
-            .is_at_bucket_limit(&self.metadata.local())
-            .await
-            .map_err(fault)?
-        {
+        if self.gateway.is_at_bucket_limit(&self.metadata.local()).await? {
             return Err(Error::Refused(format!(
                 "the cluster has reached its limit of {MAX_BUCKETS} buckets; delete one first"
             )));
@@ -163,8 +158,8 @@ impl AdminService {
     }
 
     pub(crate) async fn edit_bucket(&self, seen: &View, edit: Edit) -> Result<(), Error> {
-        let revision = queries::replaced_revision(seen, &edit).map_err(fault)?;
-        let command = queries::if_unchanged(&self.metadata.local(), revision, edit).map_err(fault)?;
+        let revision = queries::replaced_revision(seen, &edit)?;
+        let command = queries::if_unchanged(&self.metadata.local(), revision, edit)?;
         let command = command.ok_or_else(|| {
             Error::Changed("the bucket was changed meanwhile; run the command again".to_owned())
         })?;
@@ -172,12 +167,7 @@ impl AdminService {
     }
 
     pub(crate) async fn change_bucket(&self, command: Command) -> Result<Outcome, Error> {
-        match self
-            .metadata
-            .execute(command)
-            .await
-            .map_err(|error| no_outcome(&error))?
-        {
+        match self.metadata.execute(command).await? {
             Outcome::Rejected(Rejection::RebuildPending) => {
                 Err(Error::Refused(crate::handlers::rebuild::PENDING.to_owned()))
             }
@@ -191,12 +181,12 @@ impl AdminService {
 
 impl Target {
     fn read(tables: &impl ReadTables, name: &BucketName, remote: &str) -> Result<Self, Error> {
-        if !queries::has_live_transfers(tables).map_err(fault)? {
+        if !queries::has_live_transfers(tables)? {
             return Err(Error::Refused(
                 "this requires feature level 6; see `holdfast admin cluster upgrade`".to_owned(),
             ));
         }
-        let Some((id, record)) = queries::bucket_by_name(tables, name).map_err(fault)? else {
+        let Some((id, record)) = queries::bucket_by_name(tables, name)? else {
             return Ok(Self {
                 id: None,
                 versioning: Versioning::Off,
@@ -206,34 +196,31 @@ impl Target {
                 is_cluster_blocked: false,
             });
         };
-        let counters = queries::bucket_counters(tables, id).map_err(fault)?;
+        let counters = queries::bucket_counters(tables, id)?;
         let is_unused = record.owner.as_str() == OPERATOR && counters.objects == 0 && counters.versions == 0;
-        let is_migrated = queries::transfers(tables)
-            .map_err(fault)?
-            .iter()
-            .any(|(key, row)| {
-                key.bucket == id
-                    && !row.spec.is_export
-                    && row.spec.store.as_str() == remote
-                    && row.spec.prefix.is_empty()
-                    && row
-                        .spec
-                        .source_bucket
-                        .as_deref()
-                        .is_none_or(|source| source == name.as_str())
-            });
+        let is_migrated = queries::transfers(tables)?.iter().any(|(key, row)| {
+            key.bucket == id
+                && !row.spec.is_export
+                && row.spec.store.as_str() == remote
+                && row.spec.prefix.is_empty()
+                && row
+                    .spec
+                    .source_bucket
+                    .as_deref()
+                    .is_none_or(|source| source == name.as_str())
+        });
         // The source's rules could expire or publish unrelated objects, and the owner could read the source's.
         if !is_unused && !is_migrated {
             return Err(Error::Refused(format!(
                 "a bucket of this name holds objects or belongs to a user; to merge the two, run `holdfast admin transfers migrate {remote} --bucket {name} --source-bucket {name}` first"
             )));
         }
-        let stored = queries::bucket_documents(tables, id).map_err(fault)?;
+        let stored = queries::bucket_documents(tables, id)?;
         Ok(Self {
             id: Some(id),
             versioning: record.versioning,
             lock: record.lock,
-            has_copied_lock: copied_lock::is_current(tables, id).map_err(fault)?,
+            has_copied_lock: copied_lock::is_current(tables, id)?,
             documents: BucketDocuments::parse(name.as_str(), stored)
                 .map_err(|error| Error::Internal(error.message))?,
             is_cluster_blocked: false,

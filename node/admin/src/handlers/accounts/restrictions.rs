@@ -2,7 +2,6 @@
 //!
 //! The admin has created and configured that bucket, so its own settings stay, and nothing else is copied.
 
-use api_admin::port::Error;
 use api_s3::documents::BucketDocuments;
 use node_backend::plain::{BucketDocument as Document, PlainStore};
 use node_server::lifecycle::chain;
@@ -12,7 +11,8 @@ use raft_types::BucketId;
 use raft_types::records::{BucketDocument, DocumentKind};
 
 use super::source::SourceBucket;
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 const RESTRICTIONS: [(Document, DocumentKind); 2] = [
     (Document::PublicAccessBlock, DocumentKind::PublicAccessBlock),
@@ -28,7 +28,7 @@ impl AdminService {
         name: &str,
     ) -> Result<Vec<String>, Error> {
         let view = self.metadata.local();
-        let stored = queries::bucket_documents(&view, bucket).map_err(fault)?;
+        let stored = queries::bucket_documents(&view, bucket)?;
         let here = parse(name, stored)?;
         let mut source = SourceBucket::new(name);
         let mut warnings = Vec::new();
@@ -49,7 +49,7 @@ impl AdminService {
                 )),
             }
         }
-        let counters = queries::bucket_counters(&view, bucket).map_err(fault)?;
+        let counters = queries::bucket_counters(&view, bucket)?;
         let is_in_use =
             counters.objects > 0 || counters.versions > 0 || here.is_public() || !here.grants.is_empty();
         let mut missing = Vec::new();

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api_admin::port::Error;
 use api_admin::proto::ListRemoteBucketsRequest;
 use api_s3::documents::{BucketDocuments, Lifecycle, PublicAccessBlock, parse_lock, tags_document};
 use node_backend::plain::{BucketDocument as Document, PlainStore};
@@ -11,6 +10,8 @@ use node_server::lifecycle::chain;
 use node_storage::objects::{Stores, retried};
 use raft_types::records::{BucketDocument, BucketLock, DocumentKind, StorageClass, Versioning};
 use raft_types::{BackendName, limits};
+
+use crate::base::error::Error;
 
 const MAX_BUCKETS: usize = 10_000;
 

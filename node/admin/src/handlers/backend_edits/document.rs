@@ -1,11 +1,11 @@
 //! Applies a [`BackendEdit`] to the settings document. The configuration parser validates the keys and values.
 
-use api_admin::port::Error;
 use api_admin::proto::BackendEdit;
 use node_config::{ClusterSettings, Problems, parse_size};
 use serde_json::{Value as Json, json};
 
 use super::EditKind;
+use crate::base::error::Error;
 use crate::base::service::invalid;
 use crate::handlers::backend_trial::CREDENTIAL_KEYS;
 

@@ -3,7 +3,6 @@
 //! The settings do not record who chose a factor. So only the step from one backend to two counts: until then, 1 was the
 //! only useful factor, and afterwards it is a choice.
 
-use api_admin::port::Error;
 use node_backend::space::Reserve;
 use node_cluster::warnings;
 use node_common::human::bytes;
@@ -13,7 +12,8 @@ use raft_machine::queries;
 use raft_types::records::Resource;
 
 use super::selection::has_initial_factor;
-use crate::base::service::{AdminService, fault, invalid};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, invalid};
 
 /// One part in this many of each limit stays free for metadata backups and the next writes, which a full backend
 /// would refuse.
@@ -78,7 +78,7 @@ impl AdminService {
         let mut others = Vec::new();
         for backend in &new.backends {
             let holds_replicas = backend.name != added.name && new.offsite.as_ref() != Some(&backend.name);
-            if holds_replicas && !was_removed(&self.metadata, &backend.name).map_err(fault)? {
+            if holds_replicas && !was_removed(&self.metadata, &backend.name)? {
                 others.push(backend);
             }
         }
@@ -91,10 +91,10 @@ impl AdminService {
     /// The bytes of a backend's replicas, including those of history.
     fn stored_on(&self, backend: &BackendSettings) -> Result<u64, Error> {
         let view = self.metadata.local();
-        let Some((id, _)) = queries::backend_by_name(&view, &backend.name).map_err(fault)? else {
+        let Some((id, _)) = queries::backend_by_name(&view, &backend.name)? else {
             return Ok(0);
         };
-        Ok(queries::backend_counters(&view, id).map_err(fault)?.stored_bytes)
+        Ok(queries::backend_counters(&view, id)?.stored_bytes)
     }
 
     /// The lowest known limit on the bytes that can be copied to a backend, and its description.

@@ -8,7 +8,7 @@ mod selection;
 use std::time::Duration;
 
 use api_admin::authenticated_admin;
-use api_admin::port::{Admin, ApplyMode, Error};
+use api_admin::port::{Admin, ApplyMode};
 use api_admin::proto::backends_server::Backends;
 use api_admin::proto::{BackendEdit, BackendSelection, EditedBackend, SelectedBackends};
 use node_cluster::attachment::open::enter_backend;
@@ -22,7 +22,8 @@ use raft_types::BackendName;
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, Seen, fault, invalid};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, Seen, invalid};
 use crate::handlers::backend_trial::check_credentials;
 use crate::handlers::settings::refused;
 
@@ -164,7 +165,7 @@ impl AdminService {
         name: &BackendName,
         kind: EditKind,
     ) -> Result<(), Error> {
-        let is_removed = was_removed(&self.metadata, name).map_err(fault)?;
+        let is_removed = was_removed(&self.metadata, name)?;
         match (kind, listed(old, name)) {
             (EditKind::Add, Ok(_)) if !is_removed => Err(Error::Refused(format!(
                 "backend {name} exists; choose another name, or change it with `holdfast admin backends set {name}`"

@@ -1,12 +1,13 @@
 //! Describes an edited backend to the admin.
 
-use api_admin::port::Error;
 use api_admin::proto::{BackendLimit, ChangedSetting, EditedBackend};
 use node_cluster::settings::is_disk;
 use node_config::{BackendSettings, ClusterSettings, SettingChange};
 use raft_types::BackendName;
 use raft_types::records::StorageClass;
 use yaml_serde::{Mapping, Value as Yaml};
+
+use crate::base::error::Error;
 
 pub(super) fn describe(
     new: &ClusterSettings,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api_admin::port::{Admin, ApplyMode, Error};
+use api_admin::port::{Admin, ApplyMode};
 use api_admin::proto::{BackendPreview, BackendSelection, SelectedBackends};
 use node_cluster::settings::is_disk;
 use node_cluster::warnings;
@@ -15,7 +15,8 @@ use raft_types::records::{BackendState, StorageClass};
 use serde_json::{Value as Json, json};
 
 use super::listed;
-use crate::base::service::{AdminService, backend_named, fault, invalid, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, backend_named, invalid, require};
 use crate::handlers::classes::simulation::{MAX_BLOBS, Simulation};
 use crate::handlers::settings::refused;
 
@@ -130,11 +131,8 @@ impl AdminService {
         let policy = self.policy_of(new);
         let backends = Arc::clone(&self.backends);
         let unlimited = self.query(move |view| {
-            let simulation = Simulation::new(view, &backends, &policy).map_err(fault)?;
-            simulation
-                .without_quotas()
-                .run_on_sample(MAX_BLOBS)
-                .map_err(fault)
+            let simulation = Simulation::new(view, &backends, &policy)?;
+            Ok(simulation.without_quotas().run_on_sample(MAX_BLOBS)?)
         });
         let unlimited = unlimited.await?.backends;
         let chosen: Vec<(&BackendPreview, u64)> = names

@@ -1,6 +1,5 @@
 //! Validates the change of a storage class and simulates its effect.
 
-use api_admin::port::Error;
 use api_admin::proto::{ClassChange, MovePreview};
 use node_cluster::settings::{provider_only, storage_policy};
 use node_config::ClusterSettings;
@@ -10,6 +9,7 @@ use raft_types::current::Feature;
 use raft_types::records::{SettingsRecord, StorageClass};
 use serde_json::{Map, Value as Json, json};
 
+use crate::base::error::Error;
 use crate::base::service::{AdminService, require};
 use crate::handlers::settings::refused;
 

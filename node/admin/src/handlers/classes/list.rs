@@ -2,23 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use api_admin::port::Error;
 use api_admin::proto::{ClassList, ClassSummary};
 use node_storage::replicas::StoragePolicy;
 use raft_machine::{Fault, ReadTables, history, queries};
 use raft_types::records::{BackendState, StorageClass};
 
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 impl AdminService {
     pub(super) async fn classes(&self) -> Result<ClassList, Error> {
         let policy = self.committed_policy().await?;
-        let mut list = self.query(|view| totals(view).map_err(fault)).await?;
+        let mut list = self.query(|view| Ok(totals(view)?)).await?;
         if policy.classes.defined.is_empty() {
             return Ok(list);
         }
-        let census = self.census.get(&self.metadata).await.map_err(fault)?;
-        let rows = queries::backends(&self.metadata.local()).map_err(fault)?;
+        let census = self.census.get(&self.metadata).await?;
+        let rows = queries::backends(&self.metadata.local())?;
         for (class, mut summary) in summaries(&policy) {
             // The settings keep a removed backend until the operator deletes it there.
             summary.backends.retain(|name| {

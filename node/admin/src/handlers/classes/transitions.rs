@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use api_admin::port::Error;
 use api_admin::proto::{MovePreview, PreviewTransitionsRequest};
 use api_s3::documents::Lifecycle;
 use bytes::Bytes;
@@ -22,7 +21,8 @@ use raft_types::records::{
 use raft_types::{BlobId, BucketId, BucketName, UploadId};
 
 use super::simulation::{MAX_BLOBS, MAX_TIME, Simulation};
-use crate::base::service::{fault, require};
+use crate::base::error::Error;
+use crate::base::service::require;
 
 const MAX_LIFECYCLE_BYTES: usize = 1 << 20;
 
@@ -34,22 +34,21 @@ pub(super) fn preview(
 ) -> Result<MovePreview, Error> {
     require(view, Feature::StorageClasses)?;
     let name = BucketName::new(request.bucket.as_str()).map_err(|error| Error::Invalid(error.to_string()))?;
-    let found = queries::bucket_by_name(view, &name).map_err(fault)?;
+    let found = queries::bucket_by_name(view, &name)?;
     let (bucket, record) = found.ok_or_else(|| Error::NotFound(format!("there is no bucket {name}")))?;
     let mut scan = open_scan(view, policy, (bucket, &record), request)?.ok_or_else(|| {
         Error::Refused(format!(
             "no enabled lifecycle rule applies to bucket {name}; try a rule with `--to CLASS`"
         ))
     })?;
-    scan.enable_transitions(backends, view, policy, &name)
-        .map_err(fault)?;
+    scan.enable_transitions(backends, view, policy, &name)?;
     let mut rows = RelabelledRows::default();
-    let is_complete = rows.add_due(view, bucket, scan).map_err(fault)?;
-    let simulation = Simulation::new(view, backends, policy).map_err(fault)?;
-    let mut preview = simulation.run_on(rows.blobs.into_values()).map_err(fault)?;
+    let is_complete = rows.add_due(view, bucket, scan)?;
+    let simulation = Simulation::new(view, backends, policy)?;
+    let mut preview = simulation.run_on(rows.blobs.into_values())?;
     preview.partial |= !is_complete;
     if record.lock.is_some() {
-        let goals = goals(backends, view, policy).map_err(fault)?;
+        let goals = goals(backends, view, policy)?;
         preview
             .warnings
             .extend(lock_warning(&goals, bucket, &policy.usable_classes(&name)));
@@ -92,7 +91,13 @@ fn open_scan(
 ) -> Result<Option<ExpiryScan>, Error> {
     let time = ExpiryTime::assumed(SystemClock.now().0.saturating_add(request.ahead_ms));
     let Some(text) = &request.lifecycle else {
-        return ExpiryScan::new(&policy.automation, view, bucket, Bytes::new(), time).map_err(fault);
+        return Ok(ExpiryScan::new(
+            &policy.automation,
+            view,
+            bucket,
+            Bytes::new(),
+            time,
+        )?);
     };
     if text.len() > MAX_LIFECYCLE_BYTES {
         return Err(Error::Invalid(

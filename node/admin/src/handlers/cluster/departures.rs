@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_admin::port::{Admin, BackendAction, ChangeBackend, Error};
+use api_admin::port::{Admin, BackendAction, ChangeBackend};
 use api_admin::proto::{RetireMachineRequest, Retirement};
 use node_cluster::enrollment::disks;
 use node_common::findings::Code;
@@ -16,7 +16,8 @@ use raft_types::records::{BackendRecord, BackendState};
 use raft_types::{BackendId, BackendName, NodeId, NodeName};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, by_node, fault, is_recent, no_leader, no_outcome};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, by_node, is_recent, no_leader};
 use crate::handlers::settings::refused;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -67,7 +68,7 @@ impl BackgroundTask for RemoveReplacedDisks {
 impl AdminService {
     /// A machine's node and disks. After a restore, and before its first start, it has only disks.
     pub(crate) fn machine(&self, name: &NodeName) -> Result<(Option<NodeId>, Vec<BackendSettings>), Error> {
-        let node = queries::node_by_name(&self.metadata.local(), name).map_err(fault)?;
+        let node = queries::node_by_name(&self.metadata.local(), name)?;
         let mut disks = self.current_settings()?.backends.clone();
         disks.retain(|backend| backend.node() == Some(name));
         if node.is_none() && disks.is_empty() {
@@ -80,7 +81,7 @@ impl AdminService {
 
     pub(crate) async fn is_running(&self, node: NodeId) -> Result<bool, Error> {
         let overview = self.settled_overview().await.ok_or_else(no_leader)?;
-        let nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
+        let nodes = queries::nodes(&self.metadata.local())?;
         let reports = by_node(&nodes, &overview.reports);
         Ok(node == self.agreement.node || reports.get(&node).is_some_and(|received| is_recent(received.age)))
     }
@@ -89,7 +90,7 @@ impl AdminService {
         &self,
         name: &BackendName,
     ) -> Result<Option<(BackendId, BackendRecord)>, Error> {
-        queries::backend_by_name(&self.metadata.local(), name).map_err(fault)
+        Ok(queries::backend_by_name(&self.metadata.local(), name)?)
     }
 
     /// Returns whether no disk is being replaced.
@@ -117,10 +118,7 @@ impl AdminService {
                     job: JobId::Rebalance.name().to_owned(),
                     change: JobChange::Run,
                 };
-                self.metadata
-                    .execute(Command::ControlJob(run))
-                    .await
-                    .map_err(|error| no_outcome(&error))?;
+                self.metadata.execute(Command::ControlJob(run)).await?;
             }
             self.agreement
                 .edit(|json| disks::forget(lost.as_str(), json))
@@ -136,7 +134,7 @@ impl AdminService {
         request: &RetireMachineRequest,
     ) -> Result<Retirement, Error> {
         let name = NodeName::new(request.node.as_str()).map_err(|error| Error::Invalid(error.to_string()))?;
-        let nodes = self.query(|tables| queries::nodes(tables).map_err(fault)).await?;
+        let nodes = self.query(|tables| Ok(queries::nodes(tables)?)).await?;
         let (node, own_disks) = self.machine(&name)?;
         let mut is_running = false;
         if let Some(node) = node {
@@ -220,14 +218,13 @@ impl AdminService {
             .find(|drain| drain.backend == row.name.as_str())
         else {
             // The leader has yet to start the drain of a lost disk.
-            let left = queries::backend_counters(&self.metadata.local(), id).map_err(fault)?;
+            let left = queries::backend_counters(&self.metadata.local(), id)?;
             progress.bytes += left.stored_bytes;
             progress.bytes_left += left.stored_bytes;
             progress.replicas_left += left.replicas;
             return Ok(());
         };
-        let garbage =
-            queries::garbage(&self.metadata.local(), id, u64::MAX, None, GARBAGE_ROWS).map_err(fault)?;
+        let garbage = queries::garbage(&self.metadata.local(), id, u64::MAX, None, GARBAGE_ROWS)?;
         if drain.replicas_left == 0
             && !drain.abandons
             && let Some((_, newest)) = garbage.last()

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api_admin::authenticated_admin;
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use api_admin::proto::disks_server::Disks;
 use api_admin::proto::{AddDiskRequest, AddedDisk, RemoveDiskRequest, Retirement};
 use node_cluster::enrollment::check_path;
@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status};
 
 use super::failed;
 use crate::base::census::blobs_depending_on;
-use crate::base::service::fault;
+use crate::base::error::Error;
 use crate::handlers::settings::refused;
 use crate::{AdminService, Administrator};
 
@@ -62,7 +62,7 @@ fn disk_named<'a>(
 impl AdminService {
     /// Every name that a backend has or had.
     pub(super) fn backend_names(&self, settings: &ClusterSettings) -> Result<BTreeSet<String>, Error> {
-        let rows = queries::backends(&self.metadata.local()).map_err(fault)?;
+        let rows = queries::backends(&self.metadata.local())?;
         let names = rows
             .iter()
             .map(|(_, row)| &row.name)
@@ -94,7 +94,7 @@ impl AdminService {
         let Some((id, _)) = self.backend_row(name)? else {
             return Ok(());
         };
-        match blobs_depending_on(&self.metadata, id).await.map_err(fault)? {
+        match blobs_depending_on(&self.metadata, id).await? {
             0 => Ok(()),
             blobs => Err(failed(format!(
                 "{name} has the only replica of {blobs} blobs; mount it again, or name another path for the new disk. If it \

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api_admin::port::Error;
 use node_storage::jobs::{BackgroundTask, StepError, next_tick};
 use raft_machine::queries;
 use raft_types::NodeId;
@@ -13,7 +12,8 @@ use raft_types::records::{SealCause, VoteWish};
 use tokio::time::Instant;
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, fault, is_recent, no_outcome};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, is_recent};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// For a gateway that has not shut down cleanly. It covers the time until a new pod's name resolves.
@@ -71,7 +71,7 @@ impl AdminService {
             if self.is_stopped_gateway(node, since.elapsed())? {
                 let retire = Command::RetireNode(RetireNode { node });
                 let outcome = self.metadata.execute(retire).await;
-                if matches!(outcome.map_err(|error| no_outcome(&error))?, Outcome::Done) {
+                if matches!(outcome?, Outcome::Done) {
                     tracing::info!(gateway = member.name.as_str(), "removing a stopped gateway");
                 }
             }
@@ -82,7 +82,7 @@ impl AdminService {
     /// A node that may get a vote, or may hold the only copy of something, is left to the operator.
     fn is_stopped_gateway(&self, node: NodeId, silence: Duration) -> Result<bool, Error> {
         let view = self.metadata.local();
-        let Some(record) = queries::node(&view, node).map_err(fault)? else {
+        let Some(record) = queries::node(&view, node)? else {
             return Ok(false);
         };
         let (_, disks) = self.machine(&record.name)?;
@@ -91,7 +91,7 @@ impl AdminService {
             return Ok(false);
         }
         let has_ended = match record.session {
-            Some(session) => match queries::session(&view, session).map_err(fault)? {
+            Some(session) => match queries::session(&view, session)? {
                 Some(row) => row.seal.is_some_and(|seal| seal.cause == SealCause::Ended),
                 // The row of a fenced session can be reclaimed before its node counts as unresponsive.
                 None => true,

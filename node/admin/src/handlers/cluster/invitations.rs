@@ -8,7 +8,7 @@ use std::fs::read_to_string;
 use std::time::Duration;
 
 use api_admin::port as admin;
-use api_admin::port::{Admin, BackendAction, ChangeBackend, Error};
+use api_admin::port::{Admin, BackendAction, ChangeBackend};
 use api_admin::proto::{Invitation, InviteMachineRequest};
 use futures_util::{StreamExt, stream};
 use node_cluster::enrollment::channel::{Acceptor, MAX_HANDSHAKES, Secret, TIMEOUT, Token, receive, send};
@@ -30,7 +30,8 @@ use tokio::time::timeout;
 
 use super::failed;
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, fault, name_of};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, name_of};
 use crate::handlers::settings::refused;
 
 /// The maximum lifetime of an invitation, and how long a machine has to start after it has redeemed one.
@@ -110,9 +111,7 @@ impl AdminService {
     }
 
     async fn check_can_admit(&self) -> Result<(), Error> {
-        let identity = self
-            .query(|tables| queries::identity(tables).map_err(fault))
-            .await?;
+        let identity = self.query(|tables| Ok(queries::identity(tables)?)).await?;
         let level = Feature::ManagedSettings.since();
         if identity.is_none_or(|identity| identity.feature_level < level) {
             return Err(failed(format!(
@@ -183,9 +182,7 @@ impl AdminService {
     }
 
     async fn vacancy(&self, row: &JoinToken) -> Result<Vacancy, Error> {
-        let tokens = self
-            .query(|tables| queries::tokens(tables).map_err(fault))
-            .await?;
+        let tokens = self.query(|tables| Ok(queries::tokens(tables)?)).await?;
         let found = tokens
             .into_iter()
             .find(|(id, record)| *id == row.id && record.secret == row.digest());
@@ -288,7 +285,7 @@ impl AdminService {
                  admin cluster nodes invite --replace {name}`"
             )));
         }
-        let nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
+        let nodes = queries::nodes(&self.metadata.local())?;
         match nodes
             .iter()
             .find(|(_, node)| node.address == member.address && Some(&node.name) != replaces)
@@ -317,7 +314,7 @@ impl AdminService {
         for BackendSettings { name, .. } in
             node_disks().filter(|disk| disk.node() == replaces || settings.replaced.contains_key(&disk.name))
         {
-            let row = queries::backend_by_name(&self.metadata.local(), name).map_err(fault)?;
+            let row = queries::backend_by_name(&self.metadata.local(), name)?;
             let label = row
                 .filter(|(_, row)| !row.is_past_return())
                 .map(|(_, row)| disks::label(self.identity.cluster, row.nonce));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use api_admin::proto::{RecoveryKit, RecoveryKitReceipt};
 use node_cluster::enrollment::bundle::{Bundle, CA_CERTIFICATE, CA_KEY, REVOKED};
 use node_cluster::replacement::Held;
@@ -19,7 +19,8 @@ use raft_types::rules::JobRow;
 use raft_types::secrets::{ChangeSecrets, Phase, Step};
 
 use super::failed;
-use crate::base::service::{AdminService, fault, no_outcome, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, require};
 use crate::handlers::settings::refused;
 
 /// What a kit depends on. Its fingerprint has [`PART_BYTES`] for each. Append new parts, because stored rows have fewer.
@@ -57,7 +58,7 @@ impl AdminService {
         let mut bundle = self.bundle().await?;
         bundle.files.extend(pending.files);
         receipt.replacement = bundle.replacement().unwrap_or_default();
-        let marks = secrets::marks(&self.metadata.local()).map_err(fault)?;
+        let marks = secrets::marks(&self.metadata.local())?;
         if !marks.is_empty() {
             bundle.files.insert(REVOKED.to_owned(), marks.join("\n"));
         }
@@ -115,7 +116,7 @@ impl AdminService {
     /// Records a stored kit, and lets the replacement whose keys it holds continue.
     pub(super) async fn confirm_kit(&self, receipt: &RecoveryKitReceipt) -> Result<(), Error> {
         self.record_kit(&receipt.fingerprint).await?;
-        let row = secrets::replacement(&self.metadata.local()).map_err(fault)?;
+        let row = secrets::replacement(&self.metadata.local())?;
         if let Some(row) = row
             && row.phase == Phase::Kit
             && row.plan.id.to_string() == receipt.replacement
@@ -130,7 +131,7 @@ impl AdminService {
                 .metadata
                 .execute(ChangeSecrets::Complete(step).command())
                 .await;
-            completed.map_err(|error| no_outcome(&error))?;
+            completed?;
         }
         Ok(())
     }
@@ -143,15 +144,10 @@ impl AdminService {
             to.ok_or_else(|| Error::Invalid("this is not the fingerprint of a recovery kit".to_owned()))?;
         let row = self.query(|tables| {
             require(tables, Feature::JobControl)?;
-            job_rows::record(tables, JobRow::RecoveryKit).map_err(fault)
+            Ok(job_rows::record(tables, JobRow::RecoveryKit)?)
         });
         let command = JobRow::RecoveryKit.compare_and_set(row.await?.cursor, to.into());
-        match self
-            .metadata
-            .execute(command)
-            .await
-            .map_err(|error| no_outcome(&error))?
-        {
+        match self.metadata.execute(command).await? {
             Outcome::Done => Ok(()),
             _ => Err(Error::Changed(
                 "another kit was recorded at the same time; retry".to_owned(),
@@ -168,14 +164,14 @@ impl AdminService {
                 Err(())
             }
         });
-        let Some(recorded) = recorded.map_err(fault)? else {
+        let Some(recorded) = recorded? else {
             return Ok(None);
         };
         // A node that lacks the pending keys reports that itself.
         let pending = self.pending_keys().await.unwrap_or_default();
         let mut current = self.kit_fingerprint(&pending).await?;
         // Earlier releases recorded the fingerprint of all settings.
-        if let Some(row) = queries::settings(&self.metadata.local()).map_err(fault)? {
+        if let Some(row) = queries::settings(&self.metadata.local())? {
             let whole = self.kit_mac(hex::encode(row.fingerprint.0).as_bytes());
             if recorded.starts_with(&whole[..PART_BYTES]) {
                 current[..PART_BYTES].copy_from_slice(&whole[..PART_BYTES]);
@@ -252,7 +248,7 @@ impl AdminService {
         let settings = self
             .current_settings()?
             .fingerprint_without_limits(|statement| self.kit_mac(statement));
-        let nodes = queries::nodes(&view).map_err(fault)?;
+        let nodes = queries::nodes(&view)?;
         let mut nodes: Vec<_> = nodes
             .iter()
             .map(|(_, node)| format!("{} {}", node.name, node.address))

@@ -6,7 +6,7 @@ mod gateways;
 mod invitations;
 pub(crate) mod kit;
 
-use api_admin::port::{AdminCaller, CredentialKind, Error};
+use api_admin::port::{AdminCaller, CredentialKind};
 use api_admin::proto::cluster_server::Cluster;
 use api_admin::proto::{
     AdminCertificate, GetHealthRequest, GetRecoveryKitRequest, Health, Invitation, InviteMachineRequest,
@@ -25,7 +25,8 @@ use rustls::pki_types::pem::PemObject;
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 const LONGEST_CERTIFICATE: usize = 16 << 10;
 
@@ -125,7 +126,7 @@ impl AdminService {
         }
         let old = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| invalid())?;
         let name = Identity::of_admin(Some(std::slice::from_ref(&old))).map_err(|_| invalid())?;
-        if is_revoked(&self.metadata.local(), Credential::Admin(name.as_str())).map_err(fault)? {
+        if is_revoked(&self.metadata.local(), Credential::Admin(name.as_str()))? {
             return Err(failed(format!(
                 "the name {name} is revoked; issue a certificate with another name"
             )));

@@ -1,6 +1,5 @@
 //! Finds the callers that a user, access key or role stands for.
 
-use api_admin::port::Error;
 use api_admin::proto::{ExplainAccessRequest, User, UserAccessKey};
 use api_s3::port::Caller;
 use node_common::human::list_or;
@@ -9,7 +8,7 @@ use node_storage::objects::{AccessPolicy, Explanation};
 use raft::View;
 use raft_machine::queries;
 
-use crate::base::service::fault;
+use crate::base::error::Error;
 
 /// A caller for which a request is decided.
 pub(super) struct Candidate {
@@ -54,7 +53,7 @@ pub(super) fn find(
 
 /// A subject that is not recorded is given every role of its issuer.
 fn of_person(tables: &View, policy: &dyn AccessPolicy, name: &str) -> Result<Option<Candidate>, Error> {
-    let user = people::resolve(tables, policy, name).map_err(fault)?;
+    let user = people::resolve(tables, policy, name)?;
     let (Some(settings), Ok(name)) = (oidc_settings(policy), user.parse()) else {
         return Ok(None);
     };
@@ -65,7 +64,7 @@ fn of_person(tables: &View, policy: &dyn AccessPolicy, name: &str) -> Result<Opt
     else {
         return Ok(None);
     };
-    let (roles, source) = match queries::person(tables, &name).map_err(fault)? {
+    let (roles, source) = match queries::person(tables, &name)? {
         Some(person) => (person.roles, "of the last sign-on"),
         None => {
             let roles = settings.enabled_roles().filter(|role| role.issuer == issuer.name);

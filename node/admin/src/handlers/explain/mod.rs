@@ -3,7 +3,6 @@
 mod callers;
 mod request;
 
-use api_admin::port::Error;
 use api_admin::proto::explain_server::Explain;
 use api_admin::proto::{
     AccessDecision, AccessExplanation, AccessList, ExplainAccessRequest, ListAccessRequest,
@@ -13,6 +12,7 @@ use node_storage::objects::Explanation;
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
+use crate::base::error::Error;
 use crate::base::service::AdminService;
 
 pub const CREATE_BUCKET: &str = "s3:CreateBucket";

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use api_admin::port::Error;
 use api_admin::proto::ExplainAccessRequest;
 use api_s3::documents::{ConditionKey, Permission, Policy};
 use api_s3::port::{AuthType, BucketName, Connection, RequestContext, TlsVersion, VersionId};
 use node_storage::objects::SimulatedRequest;
 
 use super::CREATE_BUCKET;
+use crate::base::error::Error;
 use crate::base::service::invalid;
 
 const MAX_TEXT: usize = 1_024;

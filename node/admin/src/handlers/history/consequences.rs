@@ -1,6 +1,5 @@
 //! What a restore or copy exposes, leaves off or leaves unprotected in the bucket that receives the objects.
 
-use api_admin::port::Error;
 use api_admin::proto::{RestorePlan, RulesAtDeletion};
 use api_s3::documents::notification::NotificationRules;
 use api_s3::documents::replication::{ReplicationRule, ReplicationRules};
@@ -14,7 +13,7 @@ use raft_types::records::{AclGrant, Versioning};
 
 use super::reach;
 use super::shared::gateway_failed;
-use crate::base::service::fault;
+use crate::base::error::Error;
 
 /// Adds the consequences for the whole bucket to a plan.
 pub(super) fn of_restore(
@@ -145,7 +144,7 @@ fn add_returning_rules(
 }
 
 fn dropped_rules(tables: &View, bucket: &UsableBucket) -> Result<Vec<String>, Error> {
-    let dropped = queries::dropped_documents(tables, bucket.id).map_err(fault)?;
+    let dropped = queries::dropped_documents(tables, bucket.id)?;
     let mut warnings = Vec::new();
     for (article, kinds) in [("the", &dropped.kinds), ("any", &dropped.possible)] {
         if !kinds.is_empty() {
@@ -157,7 +156,7 @@ fn dropped_rules(tables: &View, bucket: &UsableBucket) -> Result<Vec<String>, Er
         }
     }
     if dropped.may_include(DocumentKind::Website) {
-        let warning = if queries::has_feature(tables, Feature::DroppedDocuments).map_err(fault)? {
+        let warning = if queries::has_feature(tables, Feature::DroppedDocuments)? {
             "`holdfast admin buckets website publish` turns a website on again, and changes no access without --public"
         } else {
             UNRECORDED_WEBSITE_ADVICE
@@ -170,7 +169,7 @@ fn dropped_rules(tables: &View, bucket: &UsableBucket) -> Result<Vec<String>, Er
 /// Warns of the rules that send a bucket's new objects, or their keys, elsewhere.
 fn sending_rules(tables: &View, bucket: &UsableBucket) -> Result<Vec<String>, Error> {
     let name = &bucket.record.name;
-    let stored = |kind: DocumentKind| queries::document(tables, bucket.id, kind).map_err(fault);
+    let stored = |kind: DocumentKind| queries::document(tables, bucket.id, kind);
     let mut warnings = Vec::new();
     let replication =
         stored(DocumentKind::Replication)?.and_then(|document| ReplicationRules::parse(&document.text).ok());
@@ -211,8 +210,8 @@ pub(super) fn of_copy(
     let kept = protections(gateway, tables, target)?;
     let mut lacking = protections(gateway, tables, source)?;
     lacking.retain(|protection| !kept.contains(protection));
-    let source_window = history::record(tables, source.id).map_err(fault)?.window_millis;
-    if history::record(tables, target.id).map_err(fault)?.window_millis < source_window {
+    let source_window = history::record(tables, source.id)?.window_millis;
+    if history::record(tables, target.id)?.window_millis < source_window {
         lacking.push(format!(
             "a history window of {}",
             node_common::human::span(source_window)
@@ -236,7 +235,7 @@ fn protections(gateway: &Gateway, tables: &View, bucket: &UsableBucket) -> Resul
     let (documents, block) = gateway
         .documents_in_force(tables, bucket)
         .map_err(gateway_failed)?;
-    let history = history::record(tables, bucket.id).map_err(fault)?;
+    let history = history::record(tables, bucket.id)?;
     let record = &bucket.record;
     let has_settings = gateway.parts.backends.policy().buckets.contains_key(&record.name);
     let candidates = [
@@ -263,10 +262,7 @@ fn protections(gateway: &Gateway, tables: &View, bucket: &UsableBucket) -> Resul
             .map(|kms| format!("the default key {}", kms.key_name())),
     );
     for &(kind, _) in KINDS {
-        if queries::document(tables, bucket.id, kind)
-            .map_err(fault)?
-            .is_some()
-        {
+        if queries::document(tables, bucket.id, kind)?.is_some() {
             found.push(rules_name(kind));
         }
     }

@@ -1,6 +1,6 @@
 //! Copies a snapshot into a new bucket with the gateway's S3 operations.
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use api_admin::proto::{CopySnapshotRequest, RestoreProgress};
 use api_s3::port::{
     self as s3, ByteRange, Caller, CompleteUpload, CompletedPart, CopyObject, CopyPart, CopySource,
@@ -18,6 +18,7 @@ use raft_types::records::{MetadataPair, ObjectRecord};
 
 use super::copy_page::Page;
 use super::shared::{as_owner, gateway_failed, key_note, parse};
+use crate::base::error::Error;
 use crate::base::service::{AdminService, invalid};
 
 const COPIES_IN_FLIGHT: usize = 8;

@@ -1,6 +1,5 @@
 //! Decides what one page of a snapshot's copy does, for the preview and for the copy itself.
 
-use api_admin::port::Error;
 use api_admin::proto::{CopySnapshotRequest, RestoreProgress};
 use futures_util::FutureExt;
 use node_storage::objects::history::{NONCURRENT_PER_PAGE, key_warnings, unreadable};
@@ -16,7 +15,8 @@ use raft_types::{BucketName, ObjectKey, VersionId};
 use super::preview::{add_growth, check_writes};
 use super::shared::{check_name, gateway_failed, key_note, missing_owner, parse};
 use super::{consequences, lookup};
-use crate::base::service::{AdminService, fault, invalid};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, invalid};
 
 const KEYS_PER_PAGE: usize = 256;
 const BYTES_PER_PAGE: u64 = 1 << 30;
@@ -117,7 +117,7 @@ impl Page {
         }
         page.progress.warnings = consequences::of_copy(gateway, tables, &page.source, &page.target)?;
         let after = request.after.as_deref().map(parse::<ObjectKey>).transpose()?;
-        page.fill(tables, after.as_ref()).map_err(fault)?;
+        page.fill(tables, after.as_ref())?;
         Ok(page)
     }
 

@@ -1,6 +1,5 @@
 //! Resolves names and times to buckets, snapshots and positions.
 
-use api_admin::port::Error;
 use node_common::human::moment;
 use node_storage::objects::UsableBucket;
 use raft::{Clock, SystemClock, View};
@@ -10,12 +9,13 @@ use raft_types::history::{HistoryRecord, SnapshotName, SnapshotRecord};
 use raft_types::{BucketId, BucketName, MillisUtc, VersionId};
 
 use super::shared::parse;
-use crate::base::service::{fault, require};
+use crate::base::error::Error;
+use crate::base::service::require;
 
 pub(super) fn find(tables: &View, name: &str) -> Result<Option<UsableBucket>, Error> {
     require(tables, Feature::History)?;
     let name: BucketName = parse(name)?;
-    let found = queries::bucket_by_name(tables, &name).map_err(fault)?;
+    let found = queries::bucket_by_name(tables, &name)?;
     Ok(found.map(|(id, record)| UsableBucket { id, record }))
 }
 
@@ -26,7 +26,7 @@ pub(super) fn live(tables: &View, name: &str) -> Result<UsableBucket, Error> {
 /// The live bucket of a name, then the deleted ones, newest first. Never empty.
 pub(super) fn all_named(tables: &View, name: &str) -> Result<Vec<UsableBucket>, Error> {
     let mut all = Vec::from_iter(find(tables, name)?);
-    for (id, record) in history::deleted_buckets(tables).map_err(fault)?.into_iter().rev() {
+    for (id, record) in history::deleted_buckets(tables)?.into_iter().rev() {
         if record.name.as_str() == name {
             all.push(UsableBucket { id, record });
         }
@@ -53,7 +53,7 @@ pub(super) fn named_at(
     let mut created_later = None;
     let mut deleted_earlier = None;
     for bucket in all {
-        match history::record(tables, bucket.id).map_err(fault)?.deleted {
+        match history::record(tables, bucket.id)?.deleted {
             _ if bucket.record.created >= time => created_later = Some(bucket.record.created),
             Some(deleted) if deleted.time < time => deleted_earlier = deleted_earlier.max(Some(deleted.time)),
             _ => return Ok(bucket),
@@ -91,7 +91,7 @@ pub(super) fn earliest(history: &HistoryRecord, now: MillisUtc) -> Option<u64> {
 /// The start of the second of a time that is not in the future.
 pub(super) fn past_second(tables: &View, millis: u64) -> Result<MillisUtc, Error> {
     let time = MillisUtc(millis / 1000 * 1000);
-    let now = SystemClock.now().max(queries::clock(tables).map_err(fault)?);
+    let now = SystemClock.now().max(queries::clock(tables)?);
     if time > now {
         return Err(Error::Invalid(format!(
             "{} is in the future; it is now {}",
@@ -103,12 +103,12 @@ pub(super) fn past_second(tables: &View, millis: u64) -> Result<MillisUtc, Error
 }
 
 pub(super) fn position(tables: &View, bucket: &UsableBucket, time: MillisUtc) -> Result<VersionId, Error> {
-    if let Some(position) = history::position_at(tables, bucket.id, time).map_err(fault)? {
+    if let Some(position) = history::position_at(tables, bucket.id, time)? {
         return Ok(position);
     }
     let name = &bucket.record.name;
-    let record = history::record(tables, bucket.id).map_err(fault)?;
-    let now = queries::pruning_time(tables, SystemClock.now()).map_err(fault)?;
+    let record = history::record(tables, bucket.id)?;
+    let now = queries::pruning_time(tables, SystemClock.now())?;
     Err(Error::Refused(match earliest(&record, now) {
         Some(earliest) => format!(
             "the history of bucket {name} does not reach back to {}; the earliest usable time is {}",
@@ -132,7 +132,7 @@ pub(super) fn snapshot(
     name: &SnapshotName,
     position: Option<&str>,
 ) -> Result<SnapshotRecord, Error> {
-    let Some(found) = history::snapshot(tables, bucket.id, name).map_err(fault)? else {
+    let Some(found) = history::snapshot(tables, bucket.id, name)? else {
         let bucket = &bucket.record.name;
         return Err(Error::NotFound(format!(
             "bucket {bucket} has no snapshot {name}; see `holdfast admin snapshots list {bucket}`"

@@ -1,6 +1,5 @@
 //! Undelete to a time that the history may no longer reach.
 
-use api_admin::port::Error;
 use api_admin::proto::RestorePlan;
 use node_common::human::moment;
 use node_storage::objects::UsableBucket;
@@ -10,7 +9,7 @@ use raft_machine::history;
 use raft_types::{MillisUtc, VersionId};
 
 use super::lookup;
-use crate::base::service::fault;
+use crate::base::error::Error;
 
 /// Fixes the position in the plan, so that later cuts neither stop the restore nor move it to a later state.
 pub(super) fn pin(
@@ -19,11 +18,11 @@ pub(super) fn pin(
     until: VersionId,
     plan: &mut RestorePlan,
 ) -> Result<(), Error> {
-    let exact = history::position_at(tables, bucket.id, MillisUtc(plan.at_ms)).map_err(fault)?;
+    let exact = history::position_at(tables, bucket.id, MillisUtc(plan.at_ms))?;
     let position = match exact {
         Some(position) => position,
         None => {
-            let start = history::record(tables, bucket.id).map_err(fault)?.complete_from;
+            let start = history::record(tables, bucket.id)?.complete_from;
             plan.warnings.push(format!(
                 "the history only reaches back to {}, so objects return as they were then; earlier deletions and \
                  overwrites are not undone",
@@ -51,7 +50,7 @@ pub(super) fn check_cut(
             "more history has expired since the preview began, so fewer objects may return".to_owned(),
         ));
     }
-    let record = history::record(tables, scope.bucket.id).map_err(fault)?;
+    let record = history::record(tables, scope.bucket.id)?;
     Ok((record.is_partly_evicted() && start == scope.at).then(|| {
         format!(
             "the result is incomplete: some of the versions that were removed at {} were evicted for lack of space",
@@ -71,6 +70,6 @@ pub(super) fn offer(tables: &View, bucket: &UsableBucket, error: Error) -> Error
 }
 
 fn oldest(tables: &View, bucket: &UsableBucket) -> Result<VersionId, Error> {
-    let position = history::oldest_position(tables, bucket.id).map_err(fault)?;
+    let position = history::oldest_position(tables, bucket.id)?;
     position.ok_or_else(|| Error::Refused(lookup::history_is_off(&bucket.record.name)))
 }

@@ -1,6 +1,5 @@
 //! Turns a restore request into a plan, and checks the plan again for each page.
 
-use api_admin::port::Error;
 use api_admin::proto::{RestorePlan, RestoreRequest};
 use node_storage::objects::UsableBucket;
 use node_storage::objects::history::RestoreScope;
@@ -11,7 +10,8 @@ use raft_types::{BucketId, BucketName, IncarnationCounter, MillisUtc, ObjectKey,
 
 use super::shared::{check_name, missing_owner, other_grantee, parse};
 use super::{consequences, lookup, partial};
-use crate::base::service::{AdminService, fault, invalid};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, invalid};
 
 pub(super) async fn plan(service: &AdminService, request: RestoreRequest) -> Result<RestorePlan, Error> {
     let incarnation = service.gateway.parts.incarnation;
@@ -39,7 +39,7 @@ async fn access_warnings(
 ) -> Result<Vec<String>, Error> {
     let owner = bucket.owner.clone();
     let former = service
-        .query(move |tables| queries::former_name(tables, NameKind::User, owner.as_str()).map_err(fault))
+        .query(move |tables| Ok(queries::former_name(tables, NameKind::User, owner.as_str())?))
         .await?;
     let mut warnings = Vec::new();
     if let Some(problem) = missing_owner(service, bucket) {
@@ -87,7 +87,7 @@ fn resolve(
         }
         _ => return Err(invalid("name either a time or a snapshot")),
     };
-    let history = history::record(tables, bucket.id).map_err(fault)?;
+    let history = history::record(tables, bucket.id)?;
     plan.bucket_id = bucket.id.0;
     plan.bucket = request.new_name.as_ref().unwrap_or(&request.bucket).clone();
     plan.is_deleted = history.deleted.is_some();
@@ -133,7 +133,7 @@ pub(super) fn check_name_is_free(tables: &View, name: &str) -> Result<(), Error>
 
 /// Ties a plan to its incarnation. The position cannot: with `until_ms`, it may be of an earlier one.
 fn incarnation_suffix(tables: &View) -> Result<String, Error> {
-    let identity = queries::identity(tables).map_err(fault)?;
+    let identity = queries::identity(tables)?;
     Ok(identity.map_or_else(String::new, |identity| format!("@{}", identity.incarnation)))
 }
 
@@ -168,8 +168,7 @@ pub(super) fn scope(tables: &View, plan: &RestorePlan) -> Result<RestoreScope, E
         ));
     }
     let id = BucketId(plan.bucket_id);
-    let record = history::live_or_deleted_bucket(tables, id)
-        .map_err(fault)?
+    let record = history::live_or_deleted_bucket(tables, id)?
         .filter(|record| [plan.bucket.as_str(), request.bucket.as_str()].contains(&record.name.as_str()))
         .ok_or_else(|| {
             Error::NotFound(
@@ -194,7 +193,7 @@ pub(super) fn scope(tables: &View, plan: &RestorePlan) -> Result<RestoreScope, E
             .map_err(|error| partial::offer(tables, &bucket, error))?,
     };
     let mut target = bucket.clone();
-    if queries::bucket(tables, id).map_err(fault)?.is_none() {
+    if queries::bucket(tables, id)?.is_none() {
         target.record.name = parse(&plan.bucket)?;
     }
     Ok(RestoreScope {

@@ -1,12 +1,12 @@
 //! Runs, for a preview, the checks that a restore or copy meets when it writes.
 
-use api_admin::port::Error;
 use api_admin::proto::{QuotaGrowth, RestoreProgress};
 use node_storage::objects::history::check_accepts_writes;
 use node_storage::objects::{Gateway, UsableBucket};
 use raft::View;
 
 use super::shared::gateway_failed;
+use crate::base::error::Error;
 
 /// Adds a page's bytes to those of the earlier pages. The real run checks the quotas at each page that adds bytes.
 pub(super) fn add_growth(earlier: Option<QuotaGrowth>, bytes: i64) -> QuotaGrowth {

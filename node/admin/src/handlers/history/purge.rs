@@ -1,6 +1,6 @@
 //! Erases a key from a bucket, its history and its snapshots.
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use api_admin::proto::{PurgeKeyRequest, PurgeReport};
 use bytes::Bytes;
 use node_common::audit;
@@ -16,7 +16,8 @@ use raft_types::{BucketId, ObjectKey, VersionId};
 
 use super::lookup;
 use super::shared::{execute, gateway_failed, loggable, parse};
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 use crate::handlers::sites::record_purge;
 
 /// The versions to erase in each bucket, oldest first.
@@ -92,15 +93,14 @@ fn find(
     let mut has_uploads = false;
     for bucket in lookup::all_named(tables, name)? {
         let found = match only {
-            Some(id) => match public_ids::removed(tables, bucket.id, key, id).map_err(fault)? {
+            Some(id) => match public_ids::removed(tables, bucket.id, key, id)? {
                 Some(version) => KeyVersions::removed(tables, bucket.id, key, version),
                 None => Ok(KeyVersions::default()),
             },
             None => KeyVersions::read(tables, bucket.id, key, agreed),
-        }
-        .map_err(fault)?;
+        }?;
         if let Some(version) = found.locked {
-            let version = public_ids::of(tables, bucket.id, version).map_err(fault)?;
+            let version = public_ids::of(tables, bucket.id, version)?;
             return Err(Error::Refused(format!(
                 "nothing was erased, because Object Lock protects version {version}; `aws s3api head-object \
                  --version-id` shows the retention to wait for, or the legal hold to lift"
@@ -125,7 +125,7 @@ fn find(
             "The key has open multipart uploads, whose parts stay. Abort them with an S3 client.".to_owned(),
         );
     }
-    let kept = KeptReplicas::in_cluster(tables).map_err(fault)?;
+    let kept = KeptReplicas::in_cluster(tables)?;
     if kept.replicas > 0 {
         report.remains.push(format!(
             "The backends keep {} ({}) that no metadata refers to, which may hold this key's content. `holdfast admin \
@@ -145,7 +145,7 @@ fn has_upload(tables: &View, bucket: BucketId, wanted: &ObjectKey) -> Result<boo
         start: UploadStart::Beginning,
         limit: 1,
     };
-    let page = queries::list_uploads(tables, &query).map_err(fault)?;
+    let page = queries::list_uploads(tables, &query)?;
     Ok(matches!(page.entries.first(), Some(UploadEntry::Upload(key, ..)) if key == wanted))
 }
 

@@ -1,20 +1,19 @@
 //! Finds the grants and policies that may reach a bucket name, also through a wildcard.
 
-use api_admin::port::Error;
 use api_s3::documents::Policy;
 use raft::View;
 use raft_machine::teams;
 use raft_types::teams::EntityRecord;
 use serde_json::Value;
 
-use crate::base::service::fault;
+use crate::base::error::Error;
 use crate::handlers::entities::label;
 
 const MAX_NAMED: usize = 20;
 
 /// Ignores conditions and Denies, so it may name too many.
 pub(super) fn warning(tables: &View, bucket: &str) -> Result<Option<String>, Error> {
-    let mut entities = teams::all(tables).map_err(fault)?;
+    let mut entities = teams::all(tables)?;
     entities.retain(|_, entity| reaches(entity, bucket));
     let mut names = Vec::from_iter(entities.keys().rev().take(MAX_NAMED).map(label));
     if entities.len() > MAX_NAMED {

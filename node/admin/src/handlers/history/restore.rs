@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use api_admin::proto::{HistoryTime, RestoreObjectsRequest, RestorePlan, RestoreProgress};
 use node_common::audit;
 use node_storage::objects::Gateway;
@@ -16,7 +16,8 @@ use raft_types::{BucketId, BucketName, ObjectKey};
 use super::plan::{check_name_is_free, scope, until_position};
 use super::shared::{check_name, execute, gateway_failed, key_note, loggable, parse};
 use super::{consequences, lookup, partial, preview};
-use crate::base::service::{AdminService, fault, invalid, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, invalid, require};
 
 const FIRST_KEYS: usize = 10;
 /// Waits of up to a second, after which the cluster's time counts as stopped.
@@ -31,10 +32,7 @@ pub(super) async fn bucket(
     let pinned = plan.clone();
     let found = service.query_with_access(move |tables| {
         let bucket = scope(tables, &pinned)?.bucket;
-        let is_deleted = history::record(tables, bucket.id)
-            .map_err(fault)?
-            .deleted
-            .is_some();
+        let is_deleted = history::record(tables, bucket.id)?.deleted.is_some();
         let current = bucket.record.name.as_str();
         if is_deleted {
             check_name_is_free(tables, &pinned.bucket)?;
@@ -124,11 +122,7 @@ fn check_still_private(
 }
 
 fn check_undoable(tables: &View, scope: &RestoreScope, planned: &RestoreProgress) -> Result<(), Error> {
-    if history::record(tables, scope.bucket.id)
-        .map_err(fault)?
-        .window_millis
-        > 0
-    {
+    if history::record(tables, scope.bucket.id)?.window_millis > 0 {
         return Ok(());
     }
     if planned.replaced + planned.removed == 0 {
@@ -195,9 +189,7 @@ pub(super) async fn next_second(service: &AdminService, plan: RestorePlan) -> Re
     for _ in 0..CLOCK_ATTEMPTS {
         // Only a command advances that time. This one does at most what the `history` job is about to do.
         execute(service, bucket, HistoryChange::FollowDefault).await?;
-        let now = service
-            .query(|tables| queries::clock(tables).map_err(fault))
-            .await?;
+        let now = service.query(|tables| Ok(queries::clock(tables)?)).await?;
         let mut time = HistoryTime::default();
         time.time_ms = *second.get_or_insert((now.seconds() + 1) * 1000);
         if now.0 >= time.time_ms {

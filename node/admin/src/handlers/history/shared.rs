@@ -4,7 +4,6 @@ use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use api_admin::port::Error;
 use api_admin::proto::KeyNote;
 use api_s3::port::{Caller, Credential, Error as S3Error, SecretKey};
 use node_config::OPERATOR;
@@ -15,7 +14,8 @@ use raft_types::history::HistoryChange;
 use raft_types::records::BucketRecord;
 use raft_types::{BucketId, BucketName, ObjectKey};
 
-use crate::base::service::{AdminService, invalid, no_leader, no_outcome};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, invalid, no_leader};
 
 impl AdminService {
     /// A query that may read users' quotas and grants. Only S3 requests wait for those to be current, so without this a
@@ -51,7 +51,7 @@ pub(super) async fn execute(
     change: HistoryChange,
 ) -> Result<Outcome, Error> {
     let outcome = service.metadata.execute(Command::history(bucket, change)).await;
-    let rejection = match outcome.map_err(|error| no_outcome(&error))? {
+    let rejection = match outcome? {
         Outcome::Rejected(rejection) => rejection,
         outcome => return Ok(outcome),
     };

@@ -1,6 +1,6 @@
 //! Creates, deletes and schedules snapshots.
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use api_admin::proto::{
     BucketSnapshot, CreateSnapshotRequest, DeleteSnapshotRequest, ScheduleChange, SetSnapshotScheduleRequest,
     SnapshotSchedule,
@@ -17,7 +17,8 @@ use raft_types::history::{
 
 use super::lookup;
 use super::shared::{execute, parse};
-use crate::base::service::{AdminService, fault, invalid};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, invalid};
 
 /// How the names of scheduled snapshots start.
 const PERIODS: [&str; 4] = ["hourly-", "daily-", "weekly-", "monthly-"];
@@ -25,7 +26,7 @@ const LONGEST_LIFETIME: u64 = 36_600 * api_s3::documents::DAY_MILLIS;
 
 /// Oldest first.
 pub(super) fn list(tables: &View, bucket: &UsableBucket) -> Result<Vec<BucketSnapshot>, Error> {
-    let mut all = history::snapshots(tables, bucket.id).map_err(fault)?;
+    let mut all = history::snapshots(tables, bucket.id)?;
     all.sort_by_key(|(_, record)| record.at.time);
     Ok(all
         .iter()
@@ -104,7 +105,7 @@ fn check_new(
             .map_err(|error| lookup::point_to_undelete(tables, &request.bucket, time, error))?,
         None => live?,
     };
-    let others = history::snapshots(tables, bucket.id).map_err(fault)?;
+    let others = history::snapshots(tables, bucket.id)?;
     if others.iter().any(|(other, _)| *other == name) {
         return Err(Error::Refused(format!(
             "snapshot {name} exists already; choose another name, or delete it first"
@@ -160,7 +161,7 @@ pub(super) async fn schedule(
     let name = request.bucket.clone();
     let found = service.query(move |tables| {
         let bucket = lookup::live(tables, &name)?;
-        let previous = history::record(tables, bucket.id).map_err(fault)?.schedule;
+        let previous = history::record(tables, bucket.id)?.schedule;
         Ok((bucket.id, previous.unwrap_or_default(), list(tables, &bucket)?))
     });
     let (id, previous, snapshots) = found.await?;

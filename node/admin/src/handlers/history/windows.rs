@@ -1,6 +1,6 @@
 //! Lists histories and sets windows.
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use api_admin::proto::{
     BucketHistory, HistoryPage, ListHistoryRequest, SetHistoryWindowRequest, WindowChange,
 };
@@ -13,7 +13,8 @@ use raft_types::{BucketId, MillisUtc};
 
 use super::shared::execute;
 use super::{lookup, snapshots};
-use crate::base::service::{AdminService, fault, invalid};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, invalid};
 
 /// With all their snapshots, this many fit one message.
 const BUCKETS_PER_PAGE: usize = 50;
@@ -31,17 +32,17 @@ fn page(tables: &View, request: &ListHistoryRequest, now: MillisUtc) -> Result<H
             .map(|bucket| bucket.id)
             .collect(),
         None => {
-            let records = history::records_after(tables, after, BUCKETS_PER_PAGE).map_err(fault)?;
+            let records = history::records_after(tables, after, BUCKETS_PER_PAGE)?;
             records.iter().map(|(id, _)| *id).collect()
         }
     };
     ids.retain(|id| Some(*id) > after);
     ids.sort_unstable();
     let mut page = HistoryPage::default();
-    page.default_window_ms = history::default_window(tables).map_err(fault)?.millis;
+    page.default_window_ms = history::default_window(tables)?.millis;
     page.next = ids.get(BUCKETS_PER_PAGE - 1).map(|id| id.0);
     for id in ids.into_iter().take(BUCKETS_PER_PAGE) {
-        if let Some(record) = history::live_or_deleted_bucket(tables, id).map_err(fault)? {
+        if let Some(record) = history::live_or_deleted_bucket(tables, id)? {
             page.buckets
                 .push(describe(tables, &UsableBucket { id, record }, now)?);
         }
@@ -50,7 +51,7 @@ fn page(tables: &View, request: &ListHistoryRequest, now: MillisUtc) -> Result<H
 }
 
 fn describe(tables: &View, bucket: &UsableBucket, now: MillisUtc) -> Result<BucketHistory, Error> {
-    let record = history::record(tables, bucket.id).map_err(fault)?;
+    let record = history::record(tables, bucket.id)?;
     let mut shown = BucketHistory::default();
     shown.bucket = bucket.record.name.to_string();
     shown.bucket_id = bucket.id.0;
@@ -59,7 +60,7 @@ fn describe(tables: &View, bucket: &UsableBucket, now: MillisUtc) -> Result<Buck
     shown.follows_default = !record.has_own_window;
     shown.earliest_ms = lookup::earliest(&record, now);
     shown.versions = record.versions;
-    shown.bytes = history::retained_bytes(tables, bucket.id, &record).map_err(fault)?;
+    shown.bytes = history::retained_bytes(tables, bucket.id, &record)?;
     shown.upload_bytes = shown.bytes - record.bytes;
     shown.shortened_ms = record.shortened.map(|time| time.0);
     shown.schedule = record.schedule.map(snapshots::describe_schedule);
@@ -88,8 +89,8 @@ pub(super) async fn set(
     let name = request.bucket.clone();
     let found = service.query(move |tables| {
         let id = lookup::all_named(tables, &name)?[0].id;
-        let previous = history::record(tables, id).map_err(fault)?.window();
-        Ok((id, previous, history::default_window(tables).map_err(fault)?))
+        let previous = history::record(tables, id)?.window();
+        Ok((id, previous, history::default_window(tables)?))
     });
     let (id, previous, default) = found.await?;
     let window = own.unwrap_or(default);

@@ -1,6 +1,5 @@
 //! Names the known backups that can recover a named key.
 
-use api_admin::port::Error;
 use futures_util::future::join_all;
 use node_cluster::backup::inventory::snapshots;
 use node_common::human::{counted, moment};
@@ -8,7 +7,8 @@ use raft_machine::queries;
 use raft_types::named_key::{NamedKeyRecord, NamedKeyState};
 use raft_types::records::BackendState;
 
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 /// How many backups are named for each backend.
 const SHOWN: usize = 10;
@@ -18,7 +18,7 @@ pub(super) async fn describe(service: &AdminService, key: &NamedKeyRecord) -> Re
     let destroyed = key.destruction.filter(|_| key.state == NamedKeyState::Destroyed);
     // A backup is dated after its state was copied, and an earlier incarnation can have higher indexes.
     let has_key = |index: u64, time: u64| destroyed.is_none_or(|at| index < key.index || time <= at.0);
-    let mut backends = queries::backends(&service.metadata.local()).map_err(fault)?;
+    let mut backends = queries::backends(&service.metadata.local())?;
     backends.retain(|(_, row)| row.state != BackendState::Removed);
     let mut listings = Vec::new();
     for (id, _) in &backends {
@@ -51,9 +51,7 @@ pub(super) async fn describe(service: &AdminService, key: &NamedKeyRecord) -> Re
             ));
         }
     }
-    if let Some(file) = queries::backups(&service.metadata.local())
-        .map_err(fault)?
-        .completed
+    if let Some(file) = queries::backups(&service.metadata.local())?.completed
         && file.at >= key.created
     {
         if has_key(file.index, file.at.0) {

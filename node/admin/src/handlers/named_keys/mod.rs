@@ -6,7 +6,6 @@ mod report;
 use std::time::Duration;
 
 use api_admin::authenticated_admin;
-use api_admin::port::Error;
 use api_admin::proto::named_keys_server::NamedKeys;
 use api_admin::proto::{
     CreateNamedKeyRequest, DestroyNamedKeyRequest, GrantNamedKeyRequest, ListNamedKeysRequest, NamedKey,
@@ -22,7 +21,8 @@ use raft_types::named_key::{DEFAULT_KEY, Grantee, KeyName, NamedKeyRecord, Named
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, fault, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, require};
 
 type Changed = Result<Response<NamedKey>, Status>;
 
@@ -34,9 +34,8 @@ impl NamedKeys for Administrator {
     ) -> Result<Response<NamedKeyList>, Status> {
         let list = self.service()?.query(|tables| {
             let mut list = NamedKeyList::default();
-            for (name, record) in named_keys::all(tables).map_err(fault)? {
-                list.keys
-                    .push(report::summary(tables, &name, &record).map_err(fault)?);
+            for (name, record) in named_keys::all(tables)? {
+                list.keys.push(report::summary(tables, &name, &record)?);
             }
             Ok(list)
         });
@@ -57,9 +56,8 @@ impl NamedKeys for Administrator {
         };
         let agreed = service.metadata.agreed_time();
         // The scan can outlast the time limit of a query.
-        let scan = raft_time::spawn_blocking(move || {
-            report::full(&view.for_scan(), &name, &record, agreed).map_err(fault)
-        });
+        let scan =
+            raft_time::spawn_blocking(move || Ok(report::full(&view.for_scan(), &name, &record, agreed)?));
         let mut report = scan.await.map_err(|error| Error::Internal(error.to_string()))??;
         report.recovery.extend(backups);
         Ok(Response::new(report))
@@ -165,13 +163,12 @@ async fn prepare(service: &AdminService, name: &str) -> Result<KeyName, Error> {
 }
 
 async fn changed(service: &AdminService, name: KeyName) -> Changed {
-    let key =
-        service.query(move |tables| report::summary(tables, &name, &find(tables, &name)?).map_err(fault));
+    let key = service.query(move |tables| Ok(report::summary(tables, &name, &find(tables, &name)?)?));
     Ok(Response::new(key.await?))
 }
 
 fn find(tables: &View, name: &KeyName) -> Result<NamedKeyRecord, Error> {
-    let found = named_keys::get(tables, name).map_err(fault)?;
+    let found = named_keys::get(tables, name)?;
     found.ok_or_else(|| failed(NamedKeyError::NotFound(name.clone())))
 }
 
@@ -198,7 +195,7 @@ async fn grantees(
         let key = find(tables, &name)?;
         let mut held = Vec::from_iter(user.filter(|user| key.users.contains(user)).map(Grantee::User));
         for &id in &key.buckets {
-            if request.bucket == Some(report::bucket_label(tables, id).map_err(fault)?) {
+            if request.bucket == Some(report::bucket_label(tables, id)?) {
                 held.push(Grantee::Bucket(id));
             }
         }
@@ -215,7 +212,7 @@ async fn grantees(
 fn failed(error: NamedKeyError) -> Error {
     let message = chain(&error);
     match error {
-        NamedKeyError::Fault(cause) => fault(cause),
+        NamedKeyError::Fault(cause) => cause.into(),
         NamedKeyError::InvalidName | NamedKeyError::Invalid(_) => Error::Invalid(message),
         NamedKeyError::NotFound(_) => Error::NotFound(message),
         NamedKeyError::Unavailable(_) | NamedKeyError::Keys(_) => Error::Unavailable(message),

@@ -1,6 +1,5 @@
 //! Lists what a user can reach, or who can reach a bucket.
 
-use api_admin::port::Error;
 use api_admin::proto::{AccessList, ListAccessRequest};
 use api_s3::port::Caller;
 use node_identity::grants::{names, people};
@@ -11,7 +10,8 @@ use raft_types::records::Grantee;
 
 use super::state::{AccessState, Holder, HolderKind};
 use super::{LONGEST_SEARCH, wording};
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 const MAX_ENTRIES: usize = 1_000;
 /// Stands for a user that no policy names.
@@ -43,7 +43,7 @@ impl AdminService {
 }
 
 fn of_user(mut state: AccessState<'_>, name: &str) -> Result<AccessList, Error> {
-    let name = people::resolve(state.tables, &state.grants, name).map_err(fault)?;
+    let name = people::resolve(state.tables, &state.grants, name)?;
     state.add_unrecorded(&name);
     let holders = Vec::from_iter(state.holders.iter().filter(|holder| holder.is_user(&name)));
     let accounts = state.service_accounts(&name);
@@ -88,13 +88,13 @@ fn of_user(mut state: AccessState<'_>, name: &str) -> Result<AccessList, Error> 
 
 fn of_bucket(mut state: AccessState<'_>, name: &str) -> Result<AccessList, Error> {
     let name = BucketName::new(name).map_err(|error| Error::Invalid(error.to_string()))?;
-    let found = queries::bucket_by_name(state.tables, &name).map_err(fault)?;
+    let found = queries::bucket_by_name(state.tables, &name)?;
     let (id, record) = found.ok_or_else(|| {
         Error::NotFound(format!(
             "there is no stored bucket {name}; see `holdfast admin buckets list`"
         ))
     })?;
-    let documents = names::access_documents(state.tables, id, &record).map_err(fault)?;
+    let documents = names::access_documents(state.tables, id, &record)?;
     state.add_unrecorded(record.owner.as_str());
     for user in documents.policy.iter().flat_map(|policy| policy.principals()) {
         state.add_unrecorded(user);

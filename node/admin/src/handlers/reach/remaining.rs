@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_admin::port::Error;
 use api_s3::documents::Permission;
 use node_cluster::warnings;
 use node_identity::grants::key_status;
@@ -14,7 +13,8 @@ use raft_types::teams::{EntityKey, EntityKind};
 
 use super::state::{AccessState, Holder, HolderKind};
 use super::{LONGEST_SEARCH, wording};
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 /// A response carries few warnings, of limited length, and the call may have its own.
 const MAX_WARNINGS: usize = 5;
@@ -73,7 +73,7 @@ fn unknown(error: &Error) -> Vec<String> {
 
 fn key_warnings(state: &AccessState<'_>, name: &str) -> Result<Vec<String>, Error> {
     let mut warnings = Vec::new();
-    let users = queries::users(state.tables).map_err(fault)?;
+    let users = queries::users(state.tables)?;
     if let Some((_, user)) = users.iter().find(|(found, _)| found.as_str() == name) {
         let active = user.keys.iter().filter(|key| key_status(user, key) == "active");
         let ids = Vec::from_iter(active.map(|key| key.id.clone()));
@@ -115,7 +115,7 @@ fn compare(old: &AccessState<'_>, new: &AccessState<'_>, changed: &Changed) -> R
                 is_complete = false;
                 break;
             }
-            let Some(record) = queries::bucket(old.tables, bucket.id).map_err(fault)? else {
+            let Some(record) = queries::bucket(old.tables, bucket.id)? else {
                 continue;
             };
             let had = old.reach(

@@ -1,6 +1,5 @@
 //! The holders of rights in one view of the metadata.
 
-use api_admin::port::Error;
 use api_s3::port::Caller;
 use node_cluster::settings::agreement::Agreement;
 use node_config::AllowedBuckets;
@@ -11,7 +10,7 @@ use raft_machine::{queries, teams};
 use raft_types::teams::{EntityKey, EntityKind};
 
 use super::PARENT_TAG;
-use crate::base::service::fault;
+use crate::base::error::Error;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum HolderKind {
@@ -66,7 +65,7 @@ impl<'a> AccessState<'a> {
     pub(super) fn read(gateway: &'a Gateway, agreement: &Agreement, tables: &'a View) -> Result<Self, Error> {
         let settings = agreement.shared_in(tables);
         let (_, settings) = settings.map_err(|error| Error::Internal(error.to_string()))?;
-        let mut grants = Grants::with_users(&settings, tables, &agreement.secret).map_err(fault)?;
+        let mut grants = Grants::with_users(&settings, tables, &agreement.secret)?;
         let mut holders = Vec::new();
         for user in &settings.users {
             let buckets = match &user.allowed {
@@ -78,7 +77,7 @@ impl<'a> AccessState<'a> {
         for key in settings.buckets.iter().flat_map(|bucket| &bucket.credentials) {
             holders.extend(configured(&grants, &key.access_key_id, Vec::new()));
         }
-        for (name, user) in queries::users(tables).map_err(fault)? {
+        for (name, user) in queries::users(tables)? {
             let caller = grants.simulate_user(name.as_str(), Some(&user));
             let mut holder = Holder::new(HolderKind::Managed, name.as_str(), caller);
             holder.roots.push(EntityKind::User.key(name.as_str()));
@@ -91,7 +90,7 @@ impl<'a> AccessState<'a> {
             let caller = SessionIssuer::role_caller(&grants, &role.name);
             holders.extend(caller.map(|caller| Holder::new(HolderKind::Role, &role.name, caller)));
         }
-        for (name, person) in queries::people(tables).map_err(fault)? {
+        for (name, person) in queries::people(tables)? {
             let caller = simulated_session(&grants, name.as_str(), person.roles);
             holders.extend(caller.map(|caller| Holder::new(HolderKind::Person, name.as_str(), caller)));
         }
@@ -110,7 +109,7 @@ impl<'a> AccessState<'a> {
             gateway,
             tables,
             grants,
-            entities: teams::all(tables).map_err(fault)?,
+            entities: teams::all(tables)?,
             holders,
         })
     }
@@ -125,7 +124,7 @@ impl<'a> AccessState<'a> {
     }
 
     pub(super) fn buckets(&self) -> Result<Vec<UsableBucket>, Error> {
-        let all = queries::buckets_after(self.tables, None, usize::MAX).map_err(fault)?;
+        let all = queries::buckets_after(self.tables, None, usize::MAX)?;
         Ok(all
             .into_iter()
             .map(|(id, record)| UsableBucket { id, record })

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use api_admin::port::Error;
 use api_admin::proto::SecretEntry;
 use api_s3::port::Caller;
 use node_config::tls::shut_out::{issuer_name, served_certificate};
@@ -15,7 +14,8 @@ use raft_types::Digest;
 use raft_types::records::AccessKeyRecord;
 use raft_types::secrets::{Credential, Phase, ReplacementKind};
 
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 use crate::handlers::cluster::failed;
 
 /// Names and keyed fingerprints.
@@ -45,7 +45,10 @@ impl AdminService {
     }
 
     pub(crate) fn has_mark(&self, mark: Digest) -> Result<bool, Error> {
-        secrets::is_revoked(&self.metadata.local(), Credential::Secret(mark)).map_err(fault)
+        Ok(secrets::is_revoked(
+            &self.metadata.local(),
+            Credential::Secret(mark),
+        )?)
     }
 
     pub(crate) fn mark_of(&self, secret: &[u8]) -> Digest {
@@ -71,8 +74,8 @@ impl AdminService {
     /// The access keys of the managed users and the site link, by their names as credentials.
     fn stored_keys(&self) -> Result<BTreeMap<String, AccessKeyRecord>, Error> {
         let view = self.metadata.local();
-        let users = queries::users(&view).map_err(fault)?.into_iter();
-        let pair = raft_machine::pair::get(&view).map_err(fault)?;
+        let users = queries::users(&view)?.into_iter();
+        let pair = raft_machine::pair::get(&view)?;
         let link = pair.map(|pair| ("the site link".to_owned(), pair.keys));
         let mut found = BTreeMap::new();
         for (name, keys) in users
@@ -116,9 +119,9 @@ impl AdminService {
     /// An unfinished replacement, and what the operator has yet to replace.
     pub(crate) fn exposed_secrets(&self) -> Result<Vec<SecretEntry>, Error> {
         let view = self.metadata.local();
-        let unfinished = match secrets::replacement(&view).map_err(fault)? {
+        let unfinished = match secrets::replacement(&view)? {
             Some(row) => (row.phase < Phase::Done).then_some(row.plan.kind),
-            None if secrets::marks(&view).map_err(fault)?.is_empty() => return Ok(Vec::new()),
+            None if secrets::marks(&view)?.is_empty() => return Ok(Vec::new()),
             // The marks can also come from the other site, without a shut-out here.
             None => {
                 let was_shut_out = self.held_keys().is_ok_and(|held| held.was_shut_out());

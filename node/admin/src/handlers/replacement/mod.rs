@@ -4,7 +4,7 @@ mod exposed;
 mod phases;
 mod plan;
 
-use api_admin::port::{CredentialKind, Error};
+use api_admin::port::CredentialKind;
 use api_admin::proto::replacements_server::Replacements;
 use api_admin::proto::{DroppedMasterKey, GetKeyReplacementRequest, KeyReplacement, ReplaceKeysRequest};
 use api_admin::{authenticated_admin, authenticated_caller};
@@ -16,7 +16,8 @@ use raft_types::secrets::{ChangeSecrets, Credential, Phase, Replacement, Replace
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, fault, no_outcome, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, require};
 use crate::handlers::cluster::failed;
 
 type Reply<T = KeyReplacement> = Result<Response<T>, Status>;
@@ -100,7 +101,7 @@ impl Replacements for Administrator {
 
 impl AdminService {
     pub(crate) fn check_unfenced(&self) -> Result<(), Error> {
-        let row = secrets::replacement(&self.metadata.local()).map_err(fault)?;
+        let row = secrets::replacement(&self.metadata.local())?;
         if row.is_some_and(|row| row.is_fenced()) {
             return Err(failed("a shut-out is unfinished; repeat `keys shut-out` first"));
         }
@@ -116,7 +117,7 @@ impl AdminService {
     async fn last_replacement(&self) -> Result<Option<Replacement>, Error> {
         let row = self.query(|tables| {
             require(tables, Feature::Secrets)?;
-            secrets::replacement(tables).map_err(fault)
+            Ok(secrets::replacement(tables)?)
         });
         row.await
     }
@@ -131,7 +132,7 @@ impl AdminService {
 
     async fn change_replacement(&self, change: ChangeSecrets) -> Result<(), Error> {
         let executed = Box::pin(self.metadata.execute(change.command())).await;
-        match executed.map_err(|error| no_outcome(&error))? {
+        match executed? {
             Outcome::Done => Ok(()),
             _ => Err(Error::Changed("the replacement has moved on; retry".to_owned())),
         }

@@ -3,7 +3,6 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use api_admin::port::Error;
 use node_cluster::backup::position::{JOB, Position};
 use node_cluster::replacement::{exposed_in, marks};
 use node_common::findings::Code;
@@ -18,7 +17,8 @@ use raft_types::secrets::{ChangeSecrets, Phase, Plan, Replacement, ReplacementKi
 
 use super::plan::includes;
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 use crate::handlers::cluster::failed;
 
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -64,11 +64,11 @@ impl BackgroundTask for ReplaceKeys {
 impl AdminService {
     /// `marked_at` is the start of the last phase in which this node marked its secrets.
     async fn advance_keys(&self, marked_at: &mut u64) -> Result<(), Error> {
-        let row = secrets::replacement(&self.metadata.local()).map_err(fault)?;
+        let row = secrets::replacement(&self.metadata.local())?;
         if row.is_none_or(|row| row.phase >= Phase::Done) && !self.keys.awaits_marks().map_err(failed)? {
             return Ok(());
         }
-        let is_rebuilding = queries::rebuild_pending(&self.metadata.local()).map_err(fault)?;
+        let is_rebuilding = queries::rebuild_pending(&self.metadata.local())?;
         match self.last_replacement().await? {
             Some(row) if row.is_fenced() && *marked_at != row.phase_index => {
                 self.mark_secrets(self.all_credentials()?).await?;
@@ -82,7 +82,7 @@ impl AdminService {
                 // A recovery through the library has not applied the kit's marks.
                 let node = self.config.lock().node.clone();
                 let mut ids = Vec::from_iter(marks(&node).map_err(failed)?);
-                ids.extend(exposed_in(&self.metadata.local(), &self.agreement.secret).map_err(fault)?);
+                ids.extend(exposed_in(&self.metadata.local(), &self.agreement.secret)?);
                 self.keys.revoke(&ids).await.map_err(failed)?;
                 let mut plan = Plan {
                     id: Digest([0; 32]),
@@ -98,8 +98,8 @@ impl AdminService {
 
     async fn lead_phase(&self, row: &Replacement) -> Result<(), Error> {
         let has_backups = self.backup_config().enabled;
-        let backup_job = queries::job(&self.metadata.local(), JOB).map_err(fault)?;
-        let served_runs = Position::read(&self.metadata.local()).map_err(fault)?.runs;
+        let backup_job = queries::job(&self.metadata.local(), JOB)?;
+        let served_runs = Position::read(&self.metadata.local())?.runs;
         match row.phase {
             Phase::Rewrap => {
                 // Secrets that changed while fenced were sealed under the old cluster secret. The mark of the
@@ -164,7 +164,7 @@ impl AdminService {
 
     /// Removes the nodes outside a fence, and keeps their disks. Returns the unfinished removals.
     pub(super) async fn remove_outsiders(&self, row: &Replacement) -> Result<Vec<String>, Error> {
-        let mut nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
+        let mut nodes = queries::nodes(&self.metadata.local())?;
         nodes.retain(|(_, node)| row.is_fenced() && !includes(&row.plan.members, node.name.as_str()));
         let mut unfinished = Vec::new();
         for (node, record) in nodes {

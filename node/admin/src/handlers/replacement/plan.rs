@@ -1,6 +1,5 @@
 //! Previews, starts and describes a replacement.
 
-use api_admin::port::Error;
 use api_admin::proto::{KeyReplacement, ReplaceKeysRequest, ReplacementMember};
 use node_cluster::replacement::{caught_up, probe};
 use node_server::lifecycle::chain;
@@ -8,7 +7,8 @@ use raft_machine::queries;
 use raft_types::NodeName;
 use raft_types::secrets::{ChangeSecrets, Participant, Phase, Plan, Replacement, ReplacementKind};
 
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 use crate::handlers::cluster::failed;
 
 impl AdminService {
@@ -98,7 +98,7 @@ impl AdminService {
     }
 
     async fn probe_members(&self, absent: &[NodeName]) -> Result<Vec<Participant>, Error> {
-        let mut nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
+        let mut nodes = queries::nodes(&self.metadata.local())?;
         nodes.retain(|(_, node)| !node.leaving && !absent.contains(&node.name));
         let mut members = Vec::new();
         for (_, node) in nodes {
@@ -116,7 +116,7 @@ impl AdminService {
         self.bundle().await?;
         let has_file = self.config.lock().node.master_key.is_some();
         let reports = self.latest_reports().await?;
-        for (id, node) in queries::nodes(&self.metadata.local()).map_err(fault)? {
+        for (id, node) in queries::nodes(&self.metadata.local())? {
             let Some(about) = reports.get(&id).map(|received| &received.report.about) else {
                 continue;
             };
@@ -175,7 +175,7 @@ impl AdminService {
 
     /// All nodes that stay. Those that take no part have no public key.
     fn describe_members(&self, members: &[Participant]) -> Result<Vec<ReplacementMember>, Error> {
-        let nodes = queries::nodes(&self.metadata.local()).map_err(fault)?;
+        let nodes = queries::nodes(&self.metadata.local())?;
         let described = nodes
             .into_iter()
             .filter(|(_, node)| !node.leaving)

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use api_admin::port::Error;
 use api_admin::proto::{
     ReplicatedBucket, ReplicationComparison, ReplicationDetail, ReplicationGaps, UnreplicatedVersion,
 };
@@ -19,7 +18,8 @@ use raft_types::{BucketId, ObjectKey};
 use tokio::time::timeout;
 
 use super::{is_active, setup, unreplicated};
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 use crate::handlers::history::shared::gateway_failed;
 
 const MAX_LISTED: usize = 100;
@@ -46,8 +46,8 @@ fn role_name(role: Role) -> &'static str {
 }
 
 pub(super) fn summary(gateway: &Gateway, view: &View, id: BucketId) -> Result<ReplicatedBucket, Error> {
-    let bucket = queries::bucket(view, id).map_err(fault)?;
-    let state = status(view, id, SystemClock.now()).map_err(fault)?;
+    let bucket = queries::bucket(view, id)?;
+    let state = status(view, id, SystemClock.now())?;
     let (bucket, state) = bucket.zip(state).ok_or_else(unreplicated)?;
     let mut summary = ReplicatedBucket::default();
     summary.bucket = bucket.name.to_string();
@@ -68,9 +68,9 @@ pub(super) fn summary(gateway: &Gateway, view: &View, id: BucketId) -> Result<Re
         summary.problems.push(problem.to_owned());
     }
     if state.site.role.is_some() {
-        summary.problems.extend(disabled_rule(view, id).map_err(fault)?);
+        summary.problems.extend(disabled_rule(view, id)?);
     }
-    if let Some(last) = last_comparison(view, id).map_err(fault)? {
+    if let Some(last) = last_comparison(view, id)? {
         summary.compared_ms = Some(last.finished);
         summary.matched = last.matched;
         summary.problems.extend(last.failure());
@@ -85,7 +85,7 @@ pub(super) fn summary(gateway: &Gateway, view: &View, id: BucketId) -> Result<Re
 }
 
 fn all(gateway: &Gateway, view: &View) -> Result<Vec<ReplicatedBucket>, Error> {
-    let mut sites = replication::sites(view).map_err(fault)?;
+    let mut sites = replication::sites(view)?;
     sites.retain(|(_, site)| is_active(site));
     sites.iter().map(|(id, _)| summary(gateway, view, *id)).collect()
 }
@@ -232,9 +232,9 @@ fn stored_detail(
     id: BucketId,
     peer: Option<&PeerSite>,
 ) -> Result<(ReplicationDetail, bool), Error> {
-    let site = replication::site(view, id).map_err(fault)?.unwrap_or_default();
+    let site = replication::site(view, id)?.unwrap_or_default();
     let mut detail = ReplicationDetail::default();
-    detail.clock_ms = queries::clock(view).map_err(fault)?.0;
+    detail.clock_ms = queries::clock(view)?.0;
     let own = detail.summary.insert(summary(gateway, view, id)?);
     // The job may not have noticed yet that the other side was restored.
     let compared = site.compared.as_ref().and_then(|last| last.instance.as_ref());
@@ -243,12 +243,12 @@ fn stored_detail(
         let there = detail.there.get_or_insert_default();
         there.time_ms = SystemClock.now().0;
         there.version_count = site.pending;
-        for (version, row) in replication::pending(view, id, None, MAX_LISTED).map_err(fault)? {
-            let version = raft_machine::public_ids::of(view, id, version).map_err(fault)?;
+        for (version, row) in replication::pending(view, id, None, MAX_LISTED)? {
+            let version = raft_machine::public_ids::of(view, id, version)?;
             there.versions.push(unsent(&row, version));
         }
     }
-    if let Some(report) = replication::report(view, id).map_err(fault)? {
+    if let Some(report) = replication::report(view, id)? {
         let here = detail.here.get_or_insert_default();
         here.time_ms = report.time.0;
         here.version_count = report.pending;
@@ -260,7 +260,7 @@ fn stored_detail(
             add_gaps(here, &gaps.map_err(gateway_failed)?);
         }
     }
-    let is_fed = !site.is_standby() || has_fresh_report(view, id).map_err(fault)?;
+    let is_fed = !site.is_standby() || has_fresh_report(view, id)?;
     detail.promotion_risk = site.role.and(promotion_risk(peer, is_fed)).map(str::to_owned);
     Ok((detail, site.has_rule))
 }
@@ -314,7 +314,7 @@ pub(super) async fn verify(
     }
     let mut page = ReplicationComparison::default();
     if after.is_none() && link.peer.is_some() {
-        let disabled = disabled_rule(&service.metadata.local(), id).map_err(fault)?;
+        let disabled = disabled_rule(&service.metadata.local(), id)?;
         let check = in_time(link.check(false).boxed()).await?.unwrap_or_default();
         page.problems = disabled.into_iter().chain(check.return_link).map(line).collect();
     }
@@ -333,7 +333,7 @@ pub(super) async fn verify(
     page.different = found.different;
     page.next = found.next.map(|key| key.as_str().to_owned());
     for one in found.differences {
-        let version = public_ids::shown(&service.metadata.local(), id, one.version).map_err(fault)?;
+        let version = public_ids::shown(&service.metadata.local(), id, one.version)?;
         page.differences.push(listed(&one.key, version, &one.what));
     }
     Ok(page)

@@ -4,7 +4,7 @@ mod inspect;
 mod setup;
 
 use api_admin::authenticated_admin;
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use api_admin::proto::replication_server::Replication;
 use api_admin::proto::{
     ListReplicationRequest, ReplicatedBucket, ReplicationComparison, ReplicationDetail, ReplicationList,
@@ -22,7 +22,8 @@ use tonic::{Request, Response, Status};
 
 pub(crate) use self::inspect::problems;
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 type Reply<T> = Result<Response<T>, Status>;
 
@@ -81,7 +82,7 @@ impl Replication for Administrator {
             let why = format!("not promoted: {risk}. To fail over regardless, add --force");
             return Err(Error::Refused(why).into());
         }
-        let events = feed::record(&service.metadata.local(), id).map_err(fault)?;
+        let events = feed::record(&service.metadata.local(), id).map_err(Error::from)?;
         change(service, id, ReplicationChange::Promote).await?;
         node_cluster::warnings::add(events.map(|_| feed::SEQUENCER_WARNING.to_owned()));
         record(&admin, bucket, if *force { "force-promote" } else { "promote" });
@@ -115,13 +116,13 @@ fn is_active(site: &SiteRecord) -> bool {
 
 async fn find(service: &AdminService, bucket: &str) -> Result<(BucketId, SiteRecord), Error> {
     let (view, id, _) = service.tenants_bucket(bucket).await?;
-    let site = replication::site(&view, id).map_err(fault)?;
+    let site = replication::site(&view, id)?;
     Ok((id, site.filter(is_active).ok_or_else(unreplicated)?))
 }
 
 /// The state machine rejects these changes too, but some of them take several commands.
 fn refuse_covered(service: &AdminService, id: BucketId) -> Result<(), Error> {
-    let pair = raft_machine::pair::covering(&service.metadata.local(), id).map_err(fault)?;
+    let pair = raft_machine::pair::covering(&service.metadata.local(), id)?;
     let why = "the bucket is replicated with its whole site; see `holdfast admin cluster site`";
     pair.map_or(Ok(()), |_| Err(Error::Refused(why.to_owned())))
 }
@@ -146,7 +147,7 @@ async fn wake(service: &AdminService, id: BucketId) {
 }
 
 async fn demote(service: &AdminService, id: BucketId, user: PrincipalName) -> Result<(), Error> {
-    for (key, row) in queries::transfers(&service.metadata.local()).map_err(fault)? {
+    for (key, row) in queries::transfers(&service.metadata.local())? {
         let is_running = row.progress.phase != TransferPhase::Done || row.spec.follow_ms > 0;
         if key.bucket == id && is_running && !row.spec.is_export && !row.is_cancelled {
             let why = "a transfer writes to the bucket; finish or cancel it with `holdfast admin transfers`";

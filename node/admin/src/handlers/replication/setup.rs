@@ -2,7 +2,7 @@
 //!
 //! The sides of a pair share the key that the standby generates, so one exchange serves both directions.
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use api_admin::proto::{
     AddTargetRequest, ReplicatedBucket, ReplicationSetup, ReplicationSetupResult, TargetGrant,
 };
@@ -19,8 +19,8 @@ use raft_types::replication::{ReplicationChange, Role};
 use raft_types::{BucketId, BucketName, PrincipalName};
 
 use super::{change, demote, inspect, record, refuse_covered};
-use crate::base::error::HandlerError;
-use crate::base::service::{AdminService, fault, invalid, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, invalid, require};
 use crate::handlers::settings::refused;
 use crate::handlers::targets::{Change, entry};
 use crate::handlers::tenants::name_refused;
@@ -32,7 +32,7 @@ fn link_name(bucket: &str, id: BucketId) -> Result<PrincipalName, Error> {
 }
 
 pub(super) fn rules(view: &View, id: BucketId) -> Result<Option<ReplicationRules>, Error> {
-    let document = queries::document(view, id, DocumentKind::Replication).map_err(fault)?;
+    let document = queries::document(view, id, DocumentKind::Replication)?;
     let rules = document.map(|document| ReplicationRules::parse(&document.text));
     rules.transpose().map_err(invalid)
 }
@@ -70,7 +70,7 @@ pub(super) async fn run(
             service.configure_bucket(&view, id, None, lock).await?;
         }
         let key = service.put_site_user(&name, &request.bucket, None).await;
-        request.key = Some(key.map_err(HandlerError::into_released)?);
+        request.key = Some(key?);
         result.key.clone_from(&request.key);
         demote(service, id, name.clone()).await?;
     }
@@ -98,8 +98,8 @@ pub(super) async fn run(
 async fn create_standby(service: &AdminService, request: &ReplicationSetup) -> Result<(), Error> {
     let name = BucketName::new(request.bucket.as_str()).map_err(invalid)?;
     let view = service.metadata.local();
-    if let Some((id, bucket)) = queries::bucket_by_name(&view, &name).map_err(fault)? {
-        if request.force || replication::is_standby(&view, id).map_err(fault)? {
+    if let Some((id, bucket)) = queries::bucket_by_name(&view, &name)? {
+        if request.force || replication::is_standby(&view, id)? {
             return Ok(());
         }
         return Err(Error::Refused(format!(
@@ -174,11 +174,10 @@ async fn pair(service: &AdminService, request: &ReplicationSetup, user: Principa
     if request.key.is_some() {
         service
             .put_site_user(&user, &request.bucket, request.key.as_ref())
-            .await
-            .map_err(HandlerError::into_released)?;
+            .await?;
         change(service, id, ReplicationChange::SetUser(user)).await?;
     }
-    if peer.role == Some(Role::Standby) && !replication::is_standby(&view, id).map_err(fault)? {
+    if peer.role == Some(Role::Standby) && !replication::is_standby(&view, id)? {
         change(service, id, ReplicationChange::Promote).await?;
     }
     verdict
@@ -213,10 +212,7 @@ pub(super) async fn remove(
     change(service, id, ReplicationChange::Unpair).await?;
     record(admin, bucket, "remove");
     let name = link_name(bucket, id)?;
-    service
-        .delete_site_user(&name)
-        .await
-        .map_err(HandlerError::into_released)?;
+    service.delete_site_user(&name).await?;
     let removal = service.change_target(admin, name.as_str(), Change::Remove);
     match removal.boxed().await {
         Ok(_) | Err(Error::NotFound(_)) => Ok(before),

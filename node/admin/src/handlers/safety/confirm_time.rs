@@ -1,6 +1,6 @@
 //! Sets the expiry clock to agreed time, on an admin's word that this time is right.
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use api_admin::proto::TimeConfirmation;
 use node_common::audit;
 use node_common::human::moment;
@@ -8,7 +8,8 @@ use node_storage::metadata::ClockReading;
 use raft_machine::queries;
 use raft_types::current::{Feature, Outcome, Rejection};
 
-use crate::base::service::{AdminService, fault, no_outcome, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, require};
 
 /// Leaves time to read a preview, but not for a jump of the clocks after it.
 const MAX_DIFFERENCE_MS: u64 = 10 * 60 * 1000;
@@ -34,7 +35,7 @@ impl AdminService {
                 )));
             }
             let outcome = self.metadata.execute(clocks.set_expiry(clocks.agreed)).await;
-            match outcome.map_err(|error| no_outcome(&error))? {
+            match outcome? {
                 Outcome::Done => {
                     let from = moment(clocks.expiry.0);
                     audit!(WARN, "admin.time_confirmed", %admin, %from, %to, "admin set the expiry clock");
@@ -56,10 +57,10 @@ impl AdminService {
         let lock_clock = self
             .query(|tables| {
                 require(tables, Feature::JobControl)?;
-                queries::lock_clock(tables).map_err(fault)
+                Ok(queries::lock_clock(tables)?)
             })
             .await?;
-        let clocks = self.metadata.read_clocks().map_err(fault)?;
+        let clocks = self.metadata.read_clocks()?;
         if !clocks.clocks_agree {
             return Err(Error::Refused(
                 "the nodes' clocks disagree; first correct those that `holdfast admin status` names"

@@ -1,6 +1,6 @@
 //! Shows and ends the wait of deletions after a cold start.
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use api_admin::proto::{HeldJob, HeldWork};
 use node_common::findings::{Code, Finding};
 use node_common::{audit, chain};
@@ -9,7 +9,8 @@ use node_storage::replicas::markers::{Conflict, DeletionWait, MarkerError};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::{BackendId, BackendName};
 
-use crate::base::service::{AdminService, fault, no_outcome};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 /// The name under which `jobs held` lists the wait.
 pub(super) const DELETIONS: &str = "deletions";
@@ -27,7 +28,7 @@ impl AdminService {
     }
 
     pub(crate) fn deletion_wait_note(&self, tables: &impl ReadTables) -> Result<Option<Finding>, Error> {
-        let backends = self.waiting_backends(tables).map_err(fault)?;
+        let backends = self.waiting_backends(tables)?;
         let names = Vec::from_iter(backends.iter().map(|(_, name)| name.as_str())).join(", ");
         Ok((!backends.is_empty()).then(|| {
             let what = format!(
@@ -43,8 +44,8 @@ impl AdminService {
     pub(super) fn waiting_deletions(&self, tables: &impl ReadTables) -> Result<Option<HeldJob>, Error> {
         let mut job = HeldJob::default();
         DELETIONS.clone_into(&mut job.name);
-        for (id, name) in self.waiting_backends(tables).map_err(fault)? {
-            let counters = queries::backend_counters(tables, id).map_err(fault)?;
+        for (id, name) in self.waiting_backends(tables)? {
+            let counters = queries::backend_counters(tables, id)?;
             let mut work = HeldWork::default();
             work.action = format!(
                 "delete garbage from {name}; if this cluster is a copy, its original loses that data"
@@ -54,7 +55,7 @@ impl AdminService {
             job.work.push(work);
 
             // Only the leader knows whether a request for a sweep is waiting.
-            let kept = KeptReplicas::read(tables, id).map_err(fault)?.total();
+            let kept = KeptReplicas::read(tables, id)?.total();
             if kept.replicas > 0 {
                 let mut work = HeldWork::default();
                 work.action = format!(
@@ -70,7 +71,7 @@ impl AdminService {
     }
 
     pub(super) async fn end_deletion_wait(&self, admin: &Admin) -> Result<(), Error> {
-        let stored = self.query(|tables| DeletionWait::read(tables).map_err(fault));
+        let stored = self.query(|tables| Ok(DeletionWait::read(tables)?));
         if stored.await?.is_empty() {
             return Ok(());
         }
@@ -79,7 +80,7 @@ impl AdminService {
                 audit!(WARN, "admin.job", %admin, job = DELETIONS, action = "Resume", "admin ended the wait of deletions after a cold start");
                 Ok(())
             }
-            Err(MarkerError::Execute(error)) => Err(no_outcome(&error)),
+            Err(MarkerError::Execute(error)) => Err(error.into()),
             Err(error) => Err(Error::Internal(chain(&error))),
         }
     }

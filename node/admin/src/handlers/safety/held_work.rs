@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api_admin::port::Error;
 use api_admin::proto::{HeldJob, HeldJobs, HeldWork};
 use bytes::Bytes;
 use node_cluster::backup::position::JOB as BACKUP;
@@ -26,7 +25,8 @@ use raft_types::history::HistoryChange;
 use raft_types::named_key::NamedKeyState;
 use raft_types::records::{BackendState, TransferPhase, TransferRecord};
 
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 /// How long the rows of one job are counted.
 const TIME_PER_JOB: Duration = Duration::from_secs(5);
@@ -43,12 +43,12 @@ impl AdminService {
         let now = self.metadata.expiry_now();
         self.query(move |view| {
             let mut held = HeldJobs::default();
-            let Some(hold) = RecoveryHold::read(view).map_err(fault)? else {
+            let Some(hold) = RecoveryHold::read(view)? else {
                 return Ok(held);
             };
             for name in names {
                 let count = Count::new(view, &backends, &policy, now);
-                held.jobs.push(count.job(name, &hold).map_err(fault)?);
+                held.jobs.push(count.job(name, &hold)?);
             }
             Ok(held)
         })

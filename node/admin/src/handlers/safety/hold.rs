@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use node_common::audit;
 use node_common::findings::{Code, Finding};
 use node_storage::jobs::{AfterRecovery, HELD_AFTER_RECOVERY, JobId};
@@ -11,7 +11,8 @@ use raft_types::commands::TransferChange;
 use raft_types::current::{Outcome, Rejection};
 use raft_types::keys::TransferKey;
 
-use crate::base::service::{AdminService, fault, no_outcome};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 impl AdminService {
     /// The jobs that have yet to be resumed.
@@ -19,7 +20,7 @@ impl AdminService {
         &self,
         tables: &impl ReadTables,
     ) -> Result<BTreeMap<&'static str, AfterRecovery>, Error> {
-        let hold = RecoveryHold::read(tables).map_err(fault)?;
+        let hold = RecoveryHold::read(tables)?;
         let mut jobs = self.local_status.job_status.holdable();
         jobs.retain(|job, _| hold.as_ref().is_some_and(|hold| hold.holds(job)));
         Ok(jobs)
@@ -41,10 +42,7 @@ impl AdminService {
                 holdable.join(", ")
             )));
         }
-        while let Some(hold) = self
-            .query(|tables| RecoveryHold::read(tables).map_err(fault))
-            .await?
-        {
+        while let Some(hold) = self.query(|tables| Ok(RecoveryHold::read(tables)?)).await? {
             let stays_held = |job: &str| hold.holds(job) && !jobs.iter().any(|named| named == job);
             if !stays_held(JobId::Rebalance.name()) && stays_held(JobId::Replicate.name()) {
                 return Err(Error::Refused(
@@ -57,12 +55,7 @@ impl AdminService {
             } else {
                 RecoveryHold::end()
             };
-            match self
-                .metadata
-                .execute(command)
-                .await
-                .map_err(|error| no_outcome(&error))?
-            {
+            match self.metadata.execute(command).await? {
                 Outcome::Done => {
                     audit!(WARN, "admin.job", %admin, job = jobs.join(","), action = "Resume", "admin resumed jobs after a recovery");
                     break;
@@ -87,13 +80,10 @@ pub(crate) fn check_transfer(
     key: &TransferKey,
     change: &TransferChange,
 ) -> Result<(), Error> {
-    if RecoveryHold::on(tables, JobId::Transfer.name())
-        .map_err(fault)?
-        .is_none()
-    {
+    if RecoveryHold::on(tables, JobId::Transfer.name())?.is_none() {
         return Ok(());
     }
-    let row = queries::transfer(tables, key.bucket, key.transfer).map_err(fault)?;
+    let row = queries::transfer(tables, key.bucket, key.transfer)?;
     let is_destructive = match change {
         TransferChange::Start(spec) => {
             spec.is_export || spec.updates || spec.deletes || row.is_some_and(|row| row.is_committed)

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use api_admin::port::Error;
 use api_admin::proto::{KeptReplicaCount, KeptReplicaCounts, SweepScope};
 use futures_util::future::join_all;
 use node_storage::jobs::DeletingSweep;
@@ -11,16 +10,15 @@ use raft_machine::queries;
 use raft_types::records::BackendRecord;
 use raft_types::{BackendId, IncarnationCounter};
 
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 /// How long the backends are listed. The command waits meanwhile.
 const LISTING_LIMIT: Duration = Duration::from_secs(10);
 
 impl AdminService {
     pub(super) async fn count_kept(&self, scope: &SweepScope) -> Result<KeptReplicaCounts, Error> {
-        let mut backends = self
-            .query(|tables| queries::backends(tables).map_err(fault))
-            .await?;
+        let mut backends = self.query(|tables| Ok(queries::backends(tables)?)).await?;
         backends.retain(|(_, row)| self.is_swept_in(scope, row));
         let counting: Vec<_> = backends
             .iter()
@@ -71,7 +69,7 @@ impl AdminService {
         };
         // The stored count covers only the current incarnation, and only the epochs that a sweep has listed.
         if !is_complete && scope.incarnation.is_none() {
-            let stored = KeptReplicas::read(&self.metadata.local(), backend).map_err(fault)?;
+            let stored = KeptReplicas::read(&self.metadata.local(), backend)?;
             found = std::cmp::max_by_key(found, stored.total(), |count| count.bytes);
         }
         let mut count = KeptReplicaCount::default();
@@ -80,7 +78,7 @@ impl AdminService {
         count.bytes = found.bytes;
         count.partial = !is_complete;
         let wait = self.backends.deletion_wait(&self.metadata.local());
-        count.waits = wait.map_err(fault)?.contains(backend);
+        count.waits = wait?.contains(backend);
         Ok(count)
     }
 }

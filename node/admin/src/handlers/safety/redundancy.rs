@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use api_admin::port::Error;
 use api_admin::proto::{MovePreview, RedundancyEffect};
 use node_cluster::settings::warnings::lost_protection;
 use node_cluster::settings::{provider_only, redundancy};
@@ -12,7 +11,8 @@ use raft_machine::queries;
 use raft_types::BackendId;
 use raft_types::records::BackendState;
 
-use crate::base::service::{AdminService, backend_named, fault};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, backend_named};
 use crate::handlers::classes::simulation::{MAX_BLOBS, Simulation, warn_of_peak};
 
 impl AdminService {
@@ -29,7 +29,7 @@ impl AdminService {
         let mut before = self.policy_of(old);
         let mut after = self.policy_of(new);
         // The settings name a backend until some time after its removal.
-        let rows = queries::backends(&self.metadata.local()).map_err(fault)?;
+        let rows = queries::backends(&self.metadata.local())?;
         for policy in [&mut before, &mut after] {
             policy.backends.retain(|listed| {
                 let row = rows.iter().rfind(|(_, row)| row.name == listed.name);
@@ -41,7 +41,7 @@ impl AdminService {
             .retain(|listed| Some(listed.name.as_str()) != without);
         let mut effect = RedundancyEffect::default();
         let mut warnings = redundancy::weakened(&before, &after);
-        warnings.extend(lost_protection(&self.metadata.local(), old, new).map_err(fault)?);
+        warnings.extend(lost_protection(&self.metadata.local(), old, new)?);
         effect.lowers = !warnings.is_empty();
         effect.moves_to_disks = !provider_only::opened_to_disks(old, new).is_empty();
         if effect.lowers || abandoned.is_some() || redundancy::moves_data(&before, &after) {
@@ -61,11 +61,8 @@ impl AdminService {
         let policy = self.policy_of(settings);
         let backends = Arc::clone(&self.backends);
         let moves = self.query(move |view| {
-            let simulation = Simulation::new(view, &backends, &policy).map_err(fault)?;
-            simulation
-                .without(abandoned)
-                .run_on_sample(MAX_BLOBS)
-                .map_err(fault)
+            let simulation = Simulation::new(view, &backends, &policy)?;
+            Ok(simulation.without(abandoned).run_on_sample(MAX_BLOBS)?)
         });
         let mut moves = moves.await?;
         warn_of_peak(&mut moves, settings.garbage.min_age);

@@ -1,9 +1,10 @@
 //! Edits one issuer or role in the settings document. The configuration schema validates the result.
 
-use api_admin::port::Error;
 use node_common::url_origin;
 use node_config::{ClusterSettings, OidcSettings, REDACTED};
 use serde_json::{Map, Value as Json, json};
+
+use crate::base::error::Error;
 
 const MAX_KEYS_BYTES: usize = 64 * 1024;
 

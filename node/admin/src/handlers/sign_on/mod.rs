@@ -4,7 +4,6 @@ mod edit;
 mod list;
 
 use api_admin::authenticated_admin;
-use api_admin::port::Error;
 use api_admin::proto::sign_on_server::SignOn;
 use api_admin::proto::{GetSignOnRequest, SignOnChange, SignOnName, SignOnSettings};
 use edit::{Edit, Kind, parse_keys};
@@ -17,7 +16,8 @@ use raft_types::current::{Command, Outcome};
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, no_outcome};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 use crate::handlers::reach::Changed;
 use crate::handlers::settings::refused;
 
@@ -119,12 +119,7 @@ impl AdminService {
             return Ok(());
         };
         let command = Command::RevokeRoleSessions(RevokeRoleSessions::new(digest));
-        match self
-            .metadata
-            .execute(command)
-            .await
-            .map_err(|error| no_outcome(&error))?
-        {
+        match self.metadata.execute(command).await? {
             Outcome::Done => Ok(()),
             _ => Err(refused(SettingsError::Changed)),
         }

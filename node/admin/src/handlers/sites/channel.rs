@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use api_admin::port::Error;
 use api_s3::port::Caller;
 use bytes::Bytes;
 use node_backend::ErrorKind;
@@ -17,6 +16,7 @@ use raft_types::replication::{PeerRequest, PeerResponse};
 use raft_types::{ClusterId, Record};
 use zeroize::Zeroizing;
 
+use crate::base::error::Error;
 use crate::base::service::AdminService;
 
 pub(super) struct Channel {

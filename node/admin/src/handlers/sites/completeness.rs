@@ -1,6 +1,5 @@
 //! Stores at a standby how far each bucket is complete. See [`raft_types::pair::completeness`].
 
-use api_admin::port::Error;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
@@ -17,7 +16,8 @@ use super::channel::decode;
 use super::control::refused;
 use super::removals::{covered, require_standby};
 use super::terms;
-use crate::base::service::{AdminService, fault, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, require};
 
 /// Rows that are written at once, so that they share log entries.
 const CONCURRENCY: usize = 64;
@@ -54,7 +54,7 @@ pub(super) async fn serve(service: &AdminService, pair: &PairRecord, request: By
         }
         try_join_all(updates).await?;
     }
-    let read = service.query(move |view| outdated(view, frontiers).map_err(fault));
+    let read = service.query(move |view| Ok(outdated(view, frontiers)?));
     Ok(read.await?.encode())
 }
 
@@ -139,10 +139,7 @@ where
 {
     for _ in 0..TRIES {
         let command_for = command_for.clone();
-        let Some(command) = service
-            .query(move |view| command_for(view).map_err(fault))
-            .await?
-        else {
+        let Some(command) = service.query(move |view| Ok(command_for(view)?)).await? else {
             return Ok(());
         };
         match service.change_bucket(command).boxed().await {

@@ -1,6 +1,5 @@
 //! Reads and replaces this site's row, and adapts it to the other site's role.
 
-use api_admin::port::Error;
 use futures_util::FutureExt;
 use node_config::EncryptionMode;
 use node_config::tls::shut_out::{is_replaced, roots};
@@ -11,7 +10,8 @@ use raft_types::pair::{PairChange, PairRecord, PairState, SetPair};
 use tokio::time::{Duration, timeout};
 
 use super::channel::Channel;
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 pub(super) const HELLO_LIMIT: Duration = Duration::from_secs(5);
 
@@ -22,7 +22,7 @@ pub(super) fn refused(why: impl ToString) -> Error {
 /// Reads after a barrier.
 pub(super) async fn read(service: &AdminService) -> Result<Option<PairRecord>, Error> {
     service
-        .query(|view| raft_machine::pair::get(view).map_err(fault))
+        .query(|view| Ok(raft_machine::pair::get(view)?))
         .boxed()
         .await
 }

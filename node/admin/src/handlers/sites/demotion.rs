@@ -2,7 +2,6 @@
 //!
 //! The standby takes the lower period, because raising the primary's would discard the primary's queued removals.
 
-use api_admin::port::Error;
 use futures_util::FutureExt;
 use node_storage::replication::unqueue_commands;
 use raft_machine::{pair, replication};
@@ -13,7 +12,8 @@ use raft_types::replication::ReplicationChange;
 
 use super::channel::Channel;
 use super::{control, status};
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 /// Turns this standby's unsent writes into versions that only it has, and takes the primary's period. The period
 /// changes last, so that the next exchange repeats an interrupted attempt.
@@ -31,13 +31,10 @@ pub(super) async fn follow_earlier_period(
     let revision = pair.revision;
     let read = service.query(move |view| {
         // After another promotion, the queue holds a primary's writes.
-        if pair::get(view)
-            .map_err(fault)?
-            .is_none_or(|stored| stored.revision != revision)
-        {
+        if pair::get(view)?.is_none_or(|stored| stored.revision != revision) {
             return Err(Error::Changed("the site pair has changed; try again".to_owned()));
         }
-        unqueue_commands(view).map_err(fault)
+        Ok(unqueue_commands(view)?)
     });
     let commands = read.boxed().await?;
     if !commands.is_empty() {
@@ -69,10 +66,7 @@ pub(super) async fn check_standby_followed(service: &AdminService) -> Result<(),
 
 /// Starts a new round in each covered bucket, because clients could write to the other site since the last one.
 pub(super) async fn forget_comparisons(service: &AdminService) -> Result<(), Error> {
-    for (id, site) in service
-        .query(|view| replication::sites(view).map_err(fault))
-        .await?
-    {
+    for (id, site) in service.query(|view| Ok(replication::sites(view)?)).await? {
         if site.is_covered() {
             let command = Command::replication(id, ReplicationChange::Recompare);
             service.change_bucket(command).boxed().await?;

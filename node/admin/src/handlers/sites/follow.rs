@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::port::Error;
 use api_s3::port::{Caller, Error as S3Error};
 use api_s3::s3::ErrorCode;
 use bytes::Bytes;
@@ -27,7 +26,8 @@ use super::{
     terms,
 };
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -228,7 +228,7 @@ async fn serve(service: &AdminService, caller: &Caller, request: SiteRequest) ->
         notes,
         encrypts: control::encrypts(service)?,
         event_clock: match pair.state {
-            PairState::HandedOver => feed::latest_clock(&service.metadata.local()).map_err(fault)?,
+            PairState::HandedOver => feed::latest_clock(&service.metadata.local())?,
             _ => None,
         },
     };

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api_admin::port::Error;
 use futures_util::FutureExt;
 use node_storage::jobs::{BackgroundTask, StepError, next_tick};
 use node_storage::replication::{is_retried, last_comparison, wake_count};
@@ -20,7 +19,8 @@ use tokio::time::{Duration, Instant};
 use super::channel::Channel;
 use super::{control, status};
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 const TICK: Duration = Duration::from_secs(1);
 /// Starts short, because a standby refuses frontiers for the moment that it takes to learn of a promotion.
@@ -158,12 +158,12 @@ fn changed(view: &View, before: &Activities, now: MillisUtc) -> Result<(Frontier
 /// Sends the frontiers of the buckets whose activity differs from `before`, and returns the present activities.
 pub(super) async fn send_changed(service: &AdminService, before: Activities) -> Result<Activities, Error> {
     let now = service.metadata.agreed_now();
-    let found = service.query(move |view| changed(view, &before, now).map_err(fault));
+    let found = service.query(move |view| Ok(changed(view, &before, now)?));
     let (frontiers, activities) = found.await?;
     if !frontiers.buckets.is_empty() {
         let (_, channel) = control::connect(service).await?;
         for outdated in send(&channel, &frontiers).await? {
-            let read = service.query(move |view| recompare(view, &outdated).map_err(fault));
+            let read = service.query(move |view| Ok(recompare(view, &outdated)?));
             if let Some(command) = read.await? {
                 service.change_bucket(command).boxed().await?;
             }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use api_admin::port::Error;
 use api_s3::documents::notification::NotificationRules;
 use futures_util::FutureExt;
 use node_config::{ClusterSettings, NodeConfig};
@@ -16,7 +15,8 @@ use raft_types::records::BucketRecord;
 use tokio::time::timeout;
 
 use super::control;
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 /// Settings that refuse requests or delete objects, so they also matter if only the standby has them.
 const RESTRICTIONS: [&str; 5] = [
@@ -133,9 +133,9 @@ pub(super) fn read(service: &AdminService) -> Result<LocalSettings, Error> {
     let cluster = service.current_settings()?;
     let values = of_site(&cluster, &service.config.lock().node);
     let mut settings = Vec::from_iter(listed("", values));
-    for (id, bucket) in queries::buckets_after(&view, None, usize::MAX).map_err(fault)? {
-        if pair::covering(&view, id).map_err(fault)?.is_some() {
-            let values = of_bucket(&view, &cluster, id, &bucket).map_err(fault)?;
+    for (id, bucket) in queries::buckets_after(&view, None, usize::MAX)? {
+        if pair::covering(&view, id)?.is_some() {
+            let values = of_bucket(&view, &cluster, id, &bucket)?;
             settings.extend(listed(bucket.name.as_str(), values));
         }
     }
@@ -147,8 +147,8 @@ pub(super) fn missing_targets(service: &AdminService) -> Result<Vec<String>, Err
     let view = service.metadata.local();
     let settings = service.current_settings()?;
     let mut warnings = Vec::new();
-    for (id, bucket) in queries::buckets_after(&view, None, usize::MAX).map_err(fault)? {
-        for target in rule_targets(&view, id).map_err(fault)? {
+    for (id, bucket) in queries::buckets_after(&view, None, usize::MAX)? {
+        for target in rule_targets(&view, id)? {
             if !is_granted(&settings, &target, &bucket) {
                 warnings.push(format!(
                     "bucket {}: no event reaches target {target:?} from this site; add and grant it with \

@@ -17,7 +17,6 @@ mod terms;
 mod windows;
 
 use api_admin::authenticated_admin;
-use api_admin::port::Error;
 use api_admin::proto::sites_server::Sites;
 use api_admin::proto::{SiteInvitation, SiteOptions, SitePairing, SiteStatus};
 use futures_util::FutureExt;
@@ -28,6 +27,7 @@ use tonic::{Request, Response, Status};
 use self::channel::Channel;
 pub(crate) use self::completeness::record_purge;
 use crate::base::administrator::Administrator;
+use crate::base::error::Error;
 use crate::base::service::AdminService;
 
 type Reply<T = SiteStatus> = Result<Response<T>, Status>;

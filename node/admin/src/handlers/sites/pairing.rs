@@ -1,6 +1,6 @@
 //! Invitations, and both sides of their acceptance.
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use api_admin::proto::{SiteInvitation, SitePairing, SiteStatus};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use futures_util::FutureExt;
@@ -18,7 +18,7 @@ use raft_types::records::{AccessKeyRecord, UserRecord};
 use super::channel::Channel;
 use super::control::{self, refused};
 use super::{catalog, demotion, status};
-use crate::base::error::HandlerError;
+use crate::base::error::Error;
 use crate::base::service::{AdminService, require};
 
 const HOUR_MS: u64 = 60 * 60_000;
@@ -200,9 +200,7 @@ async fn prepare(
         authorities: request.authorities.clone().unwrap_or(own),
     };
     check_address(&address)?;
-    let key = service
-        .add_key(&mut UserRecord::default(), AccessKeyRecord::default())
-        .map_err(HandlerError::into_released)?;
+    let key = service.add_key(&mut UserRecord::default(), AccessKeyRecord::default())?;
     let token = SiteToken {
         address,
         key_id: key.access_key_id,

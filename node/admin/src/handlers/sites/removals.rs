@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_admin::port::Error;
 use api_s3::documents::replication::ReplicationRules;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -22,7 +21,8 @@ use raft_types::{BucketId, ObjectKey, Record, VersionId};
 use super::channel::Channel;
 use super::removal_order::{self, STEP};
 use super::{catalog, completeness, control, frontier};
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 /// The reason for each bucket that the pair will not cover.
 pub(super) fn uncovered(
@@ -31,8 +31,8 @@ pub(super) fn uncovered(
     pair: &PairRecord,
 ) -> Result<BTreeMap<String, String>, Error> {
     let mut found = BTreeMap::new();
-    for (id, record) in queries::buckets_after(view, None, usize::MAX).map_err(fault)? {
-        let reason = obstacle(view, pair, id, &record).map_err(fault)?;
+    for (id, record) in queries::buckets_after(view, None, usize::MAX)? {
+        let reason = obstacle(view, pair, id, &record)?;
         found.extend(reason.map(|reason| (record.name.to_string(), reason.to_owned())));
     }
     if let Some(passed) = &service.config.lock().node.pass_through {
@@ -88,10 +88,10 @@ fn is_live_import(row: &TransferRecord) -> bool {
 pub(super) async fn cover(service: &AdminService, pair: &PairRecord) -> Result<(), Error> {
     let view = service.metadata.local();
     let left_out = uncovered(service, &view, pair)?;
-    for (id, record) in queries::buckets_after(&view, None, usize::MAX).map_err(fault)? {
-        let is_due = match replication::site(&view, id).map_err(fault)? {
+    for (id, record) in queries::buckets_after(&view, None, usize::MAX)? {
+        let is_due = match replication::site(&view, id)? {
             Some(site) if site.is_covered() => {
-                pair.state.receives() && history::needs_site_window(&view, id, &site).map_err(fault)?
+                pair.state.receives() && history::needs_site_window(&view, id, &site)?
             }
             _ => pair.state.sends() && !left_out.contains_key(record.name.as_str()),
         };
@@ -108,7 +108,7 @@ pub(super) async fn release(service: &AdminService) -> Result<(), Error> {
         execute(service, PairChange::Uncover(id)).await?;
     }
     loop {
-        let read = |view: &View| pair::removals(view, None, STEP).map_err(fault);
+        let read = |view: &View| Ok(pair::removals(view, None, STEP)?);
         let rows = service.query(read).await?;
         if rows.is_empty() {
             return Ok(());
@@ -126,7 +126,7 @@ pub(super) async fn compare(service: &AdminService) -> Result<(), Error> {
 }
 
 pub(super) fn covered(view: &View) -> Result<Vec<BucketId>, Error> {
-    let mut sites = replication::sites(view).map_err(fault)?;
+    let mut sites = replication::sites(view)?;
     sites.retain(|(_, site)| site.is_covered());
     Ok(sites.into_iter().map(|(id, _)| id).collect())
 }
@@ -153,7 +153,7 @@ pub(super) async fn send(service: &AdminService, channel: &Channel) -> Result<Ve
     let mut problems = Vec::new();
     let mut after = None;
     loop {
-        let next = pair::removals(&service.metadata.local(), after.as_ref(), 1).map_err(fault)?;
+        let next = pair::removals(&service.metadata.local(), after.as_ref(), 1)?;
         let Some((row, first)) = next.first() else {
             return Ok(problems);
         };
@@ -176,7 +176,7 @@ pub(super) async fn send(service: &AdminService, channel: &Channel) -> Result<Ve
 
 async fn send_bucket(service: &AdminService, channel: &Channel, bucket: BucketId) -> Result<(), Error> {
     let now = service.metadata.agreed_now();
-    let read = move |view: &View| removal_order::plan(view, bucket, now).map_err(fault);
+    let read = move |view: &View| Ok(removal_order::plan(view, bucket, now)?);
     let plan = service.query(read).await?;
     dequeue(service, &plan.obsolete).await?;
     store_order(service, plan.new_order).await?;
@@ -207,7 +207,7 @@ async fn send_bucket(service: &AdminService, channel: &Channel, bucket: BucketId
 /// Lets the queued removals follow their earlier uploads, because a busy bucket may never close its gaps.
 pub(super) async fn stop_waiting_for_gaps(service: &AdminService) -> Result<(), Error> {
     for id in service.query(covered).await? {
-        let read = move |view: &View| removal_order::release(view, id).map_err(fault);
+        let read = move |view: &View| Ok(removal_order::release(view, id)?);
         store_order(service, service.query(read).await?).await?;
     }
     Ok(())
@@ -276,7 +276,7 @@ pub(super) async fn preview_discard(service: &AdminService, pair: &PairRecord) -
                 format!("an unknown number of versions, or all if the primary has deleted it ({why})")
             }
         };
-        let record = queries::bucket(&service.metadata.local(), id).map_err(fault)?;
+        let record = queries::bucket(&service.metadata.local(), id)?;
         lines.extend(record.map(|record| format!("bucket {}: this site loses {loss}", record.name)));
     }
     Ok(lines)
@@ -305,7 +305,7 @@ pub(super) async fn resolve(
             link.resolve_extras(keeps).boxed().await
         };
         let Err(problem) = resolved.await else { continue };
-        let record = queries::bucket(&service.metadata.local(), id).map_err(fault)?;
+        let record = queries::bucket(&service.metadata.local(), id)?;
         problems.extend(record.map(|record| format!("bucket {}: {problem}", record.name)));
     }
     let asked = control::call(channel, ControlRequest::Compare).await;

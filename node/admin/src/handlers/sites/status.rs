@@ -1,6 +1,5 @@
 //! Describes the pair and its buckets.
 
-use api_admin::port::Error;
 use api_admin::proto::{SiteBucket, SiteStatus};
 use futures_util::FutureExt;
 use node_common::human::counted;
@@ -15,7 +14,8 @@ use raft_types::replication::Kind;
 use raft_types::{BucketId, MillisUtc, PrincipalName};
 
 use super::{catalog, completeness, control, local_settings, removals, terms, windows};
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 const MAX_LAG_MS: u64 = 15 * 60_000;
 pub(super) const ONLY_THERE: &str = "the standby has versions that the primary lacks; run `holdfast admin cluster site resolve --versions` there";
@@ -57,11 +57,11 @@ pub(super) fn buckets(service: &AdminService, pair: &PairRecord) -> Result<Vec<B
     let view = service.metadata.local();
     let mut uncovered = removals::uncovered(service, &view, pair)?;
     let mut all = Vec::new();
-    for (id, record) in queries::buckets_after(&view, None, usize::MAX).map_err(fault)? {
-        let mut bucket = read_bucket(&view, id, service.metadata.agreed_now()).map_err(fault)?;
+    for (id, record) in queries::buckets_after(&view, None, usize::MAX)? {
+        let mut bucket = read_bucket(&view, id, service.metadata.agreed_now())?;
         bucket.shown.bucket = record.name.to_string();
         bucket.shown.uncovered = uncovered.remove(record.name.as_str());
-        let owner = pair::entry_row(&view, format!("user/{}", record.owner)).map_err(fault)?;
+        let owner = pair::entry_row(&view, format!("user/{}", record.owner))?;
         bucket.local_owner = owner.is_local.then_some(record.owner);
         all.push(bucket);
     }
@@ -109,7 +109,7 @@ fn read_bucket(view: &View, id: BucketId, now: MillisUtc) -> Result<Bucket, Faul
 
 /// Names a bucket if more than `allowed` removals are queued.
 pub(super) fn unsent_removals(service: &AdminService, allowed: usize) -> Result<Option<String>, Error> {
-    let rows = pair::removals(&service.metadata.local(), None, allowed + 1).map_err(fault)?;
+    let rows = pair::removals(&service.metadata.local(), None, allowed + 1)?;
     let excess = rows.get(allowed);
     Ok(excess.map(|(_, one)| format!("bucket {} has unsent removals", one.bucket)))
 }
@@ -117,12 +117,11 @@ pub(super) fn unsent_removals(service: &AdminService, allowed: usize) -> Result<
 /// Why this site sends no versions or removals.
 pub(super) fn hold(service: &AdminService) -> Result<Option<String>, Error> {
     let view = service.metadata.local();
-    if Conflict::read(&view).map_err(fault)?.is_some() {
+    if Conflict::read(&view)?.is_some() {
         return Ok(Some(MarkerError::Conflict.to_string()));
     }
     let job = JobId::ReplicateBuckets.name();
-    let is_held =
-        service.held_jobs(&view)?.contains_key(job) || queries::job(&view, job).map_err(fault)?.paused;
+    let is_held = service.held_jobs(&view)?.contains_key(job) || queries::job(&view, job)?.paused;
     Ok(is_held.then(|| format!("job {job} is paused or held; resume it with `holdfast admin jobs`")))
 }
 
@@ -166,12 +165,12 @@ pub(super) fn describe(service: &AdminService, pair: &PairRecord) -> Result<Site
     status.period = pair.period;
     status.problems.extend(hold(service)?);
     let full = completeness::space_problem(&service.metadata.local(), pair);
-    status.problems.extend(full.map_err(fault)?);
+    status.problems.extend(full?);
     status.problems.extend(terms::problem(service, pair)?);
     status.warnings.extend(unsent_removals(service, 0)?);
     if pair.state == PairState::Primary {
         let protected = windows::warnings(&service.metadata.local(), service.metadata.agreed_now());
-        status.warnings.extend(protected.map_err(fault)?);
+        status.warnings.extend(protected?);
         status.warnings.extend(local_settings::missing_targets(service)?);
     }
     for bucket in buckets(service, pair)? {

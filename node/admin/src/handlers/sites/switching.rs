@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use api_admin::proto::{SiteOptions, SiteStatus};
 use futures_util::FutureExt;
 use node_common::audit;
@@ -18,7 +18,8 @@ use super::channel::Channel;
 use super::control::{self, refused};
 use super::status::{self, Bucket, ONLY_THERE};
 use super::{catalog, local_settings, removals, terms};
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 use crate::{LONGEST_WAIT, LOOK_EVERY};
 
 /// A longer queue would prolong the drain, and the comparison could take its versions for the standby's own.
@@ -271,7 +272,7 @@ pub(super) async fn fail_over(service: &AdminService, admin: &Admin) -> Result<S
     let latest = other.map_or(0, |other| other.period).max(pair.period);
     let received = status::describe(service, &pair)?.buckets;
     if pair.state != PairState::Primary {
-        let clock = feed::latest_clock(&service.metadata.local()).map_err(fault)?;
+        let clock = feed::latest_clock(&service.metadata.local())?;
         node_cluster::warnings::add(clock.map(|_| feed::SEQUENCER_WARNING.to_owned()));
         let pause = JobId::Lifecycle.control(JobChange::Pause(PAUSE.to_owned()));
         service.change_bucket(pause).boxed().await?;

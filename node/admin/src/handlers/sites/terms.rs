@@ -1,6 +1,5 @@
 //! Reports the primary's term, and detects a second primary at the standby. See [`raft_types::pair::terms`].
 
-use api_admin::port::Error;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use raft::View;
@@ -17,7 +16,8 @@ use tokio::time::timeout;
 use super::channel::Channel;
 use super::control::HELLO_LIMIT;
 use super::{completeness, frontier, removals, status};
-use crate::base::service::{AdminService, fault, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, require};
 
 const TWO_PRIMARIES: &str = "the standby has heard from two primaries, such as a machine and a copy of it, and may lack \
                              objects; stop the copy, and this ends once the primary has compared every bucket";
@@ -36,7 +36,7 @@ pub(super) fn conflict(view: &View, pair: &PairRecord) -> Result<Option<u64>, Fa
 
 /// The problem of a standby with an open conflict.
 pub(super) fn problem(service: &AdminService, pair: &PairRecord) -> Result<Option<String>, Error> {
-    let open = conflict(&service.metadata.local(), pair).map_err(fault)?;
+    let open = conflict(&service.metadata.local(), pair)?;
     Ok(open.map(|_| TWO_PRIMARIES.to_owned()))
 }
 
@@ -47,7 +47,7 @@ pub(super) async fn serve(
 ) -> Result<Bytes, Error> {
     removals::require_standby(pair)?;
     require(&service.metadata.local(), Feature::PrimaryTerms)?;
-    let open = conflict(&service.metadata.local(), pair).map_err(fault)?;
+    let open = conflict(&service.metadata.local(), pair)?;
     if open.is_some() && open == report.compared {
         // The stored claims may hold positions of the other primary's history.
         completeness::forget(service).boxed().await?;
@@ -57,7 +57,7 @@ pub(super) async fn serve(
         .boxed()
         .await?;
     let seen = pair.clone();
-    let open = service.query(move |view| conflict(view, &seen).map_err(fault));
+    let open = service.query(move |view| Ok(conflict(view, &seen)?));
     Ok(TermResponse {
         conflict: open.await?,
     }
@@ -121,9 +121,7 @@ impl TermReporter {
         channel: &Channel,
     ) -> Result<Option<String>, Error> {
         // After the barrier, a deposed leader knows of its successor, and the view has the requested comparisons.
-        let identity = service
-            .query(|view| queries::identity(view).map_err(fault))
-            .await?;
+        let identity = service.query(|view| Ok(queries::identity(view)?)).await?;
         let Some((identity, term)) = identity.zip(service.metadata.leading_term()) else {
             return Ok(None);
         };

@@ -1,6 +1,5 @@
 //! Applies an `EntityChange` to one record.
 
-use api_admin::port::Error;
 use api_admin::proto::EntityChange;
 use api_s3::documents::SessionPolicy;
 use node_cluster::warnings;
@@ -8,7 +7,7 @@ use node_identity::grants::teams::check_place;
 use raft::{Clock, SystemClock};
 use raft_types::teams::{EntityKind, EntityRecord, NamedText, PlaceGrant};
 
-use crate::base::error::HandlerError;
+use crate::base::error::Error;
 use crate::handlers::entities::{check_name, new_entity};
 use crate::handlers::users::validate::ensure;
 
@@ -19,7 +18,7 @@ pub(super) fn apply(
     change: &EntityChange,
     kind: EntityKind,
     old: Option<&EntityRecord>,
-) -> Result<EntityRecord, HandlerError> {
+) -> Result<EntityRecord, Error> {
     let mut entity = old.cloned().unwrap_or_else(new_entity);
     ensure(
         kind == EntityKind::User || change.join.is_empty(),
@@ -75,7 +74,7 @@ fn set_attributes(change: &EntityChange, entity: &mut EntityRecord) -> Result<()
     Ok(())
 }
 
-fn add_rights(change: &EntityChange, entity: &mut EntityRecord) -> Result<(), HandlerError> {
+fn add_rights(change: &EntityChange, entity: &mut EntityRecord) -> Result<(), Error> {
     let has_version = change.new_version.is_some() || change.default_version.is_some();
     ensure(!has_version, "only a named policy has versions")?;
     for group in &change.join {
@@ -100,12 +99,12 @@ fn add_rights(change: &EntityChange, entity: &mut EntityRecord) -> Result<(), Ha
     Ok(())
 }
 
-fn set_versions(change: &EntityChange, entity: &mut EntityRecord) -> Result<(), HandlerError> {
+fn set_versions(change: &EntityChange, entity: &mut EntityRecord) -> Result<(), Error> {
     let fits = change.attach.is_empty() && change.grant.is_empty() && change.put_documents.is_empty();
     ensure(fits, "only users and groups have grants and policies")?;
     if change.remove_documents.contains(&entity.default_version) {
         let why = "the default version cannot be deleted; make another one the default first";
-        return Err(Error::Refused(why.to_owned()).into());
+        return Err(Error::Refused(why.to_owned()));
     }
     if let Some(text) = &change.new_version {
         check_document(text)?;
@@ -118,7 +117,7 @@ fn set_versions(change: &EntityChange, entity: &mut EntityRecord) -> Result<(), 
     }
     if let Some(version) = &change.default_version {
         if !entity.documents.iter().any(|document| document.name == *version) {
-            return Err(Error::NotFound(format!("the policy has no version {version:?}")).into());
+            return Err(Error::NotFound(format!("the policy has no version {version:?}")));
         }
         entity.default_version.clone_from(version);
     }
@@ -129,8 +128,8 @@ fn set_versions(change: &EntityChange, entity: &mut EntityRecord) -> Result<(), 
     Ok(())
 }
 
-fn check_document(text: &str) -> Result<(), HandlerError> {
-    SessionPolicy::check_identity(text).map_err(|error| HandlerError::MalformedPolicy(error.message))?;
+fn check_document(text: &str) -> Result<(), Error> {
+    SessionPolicy::check_identity(text).map_err(|error| Error::MalformedPolicy(error.message))?;
     if SessionPolicy::parse_identity(text).is_ok_and(|parsed| parsed.as_policy().may_create_buckets()) {
         warnings::add([CREATOR_OWNS.to_owned()]);
     }

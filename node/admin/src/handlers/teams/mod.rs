@@ -3,7 +3,6 @@
 mod change;
 
 use api_admin::authenticated_caller;
-use api_admin::port::Error;
 use api_admin::proto::teams_server::Teams;
 use api_admin::proto::{
     Entity, EntityChange, EntityList, EntityName, ListEntitiesRequest, RegisterAccessKeyRequest,
@@ -14,7 +13,7 @@ use raft_types::teams::{EntityKey, EntityKind};
 use tonic::{Code, Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::error::HandlerError;
+use crate::base::error::Error;
 use crate::base::service::{AdminService, Seen};
 use crate::handlers::entities::label;
 use crate::handlers::reach::Changed;
@@ -69,12 +68,12 @@ impl Teams for Administrator {
             if !change.create {
                 seen.check(editable_rights(&state.describe(&key)?))?;
             } else if state.all.contains_key(&key) {
-                return Err(HandlerError::already_exists(&label(&key)));
+                return Err(Error::already_exists(&label(&key)));
             }
             change::apply(&change, key.kind, state.all.get(&key)).map(Some)
         });
         let entity = match edited.await {
-            Err(exists @ HandlerError::AlreadyExists(_)) => {
+            Err(exists @ Error::AlreadyExists(_)) => {
                 return Err(exists.into_status(Code::AlreadyExists));
             }
             other => other?,
@@ -105,7 +104,7 @@ impl Teams for Administrator {
                 return Ok(None);
             };
             let why = format!("{kind} {name} still has {}; remove it there first", label(&key));
-            Err(Error::Refused(why).into())
+            Err(Error::Refused(why))
         });
         let entity = deleted.await?;
         audit!(INFO, "admin.entity_delete", %admin, kind = entity.kind, entity = entity.name, "admin deleted a group or policy");

@@ -1,6 +1,5 @@
 //! Describes a transfer for operators.
 
-use api_admin::port::Error;
 use api_admin::proto::{Transfer, TransferOptions, TransferStatus};
 use node_common::human::span;
 use node_storage::jobs::{HELD_AFTER_RECOVERY, JobId, holds_transfer};
@@ -9,7 +8,7 @@ use raft_machine::{ReadTables, RecoveryHold, queries};
 use raft_types::keys::TransferKey;
 use raft_types::records::{Tally, TransferPhase, TransferRecord};
 
-use crate::base::service::fault;
+use crate::base::error::Error;
 
 /// How far a transfer may lag beyond its interval before that is a problem.
 const TOLERATED_LAG_MS: u64 = 86_400_000;
@@ -82,7 +81,7 @@ pub(super) fn describe(
     let mut done = progress.copied;
     let mut left = row.external;
     if spec.is_export && progress.phase != TransferPhase::Done {
-        let all = queries::bucket_counters(tables, key.bucket).map_err(fault)?;
+        let all = queries::bucket_counters(tables, key.bucket)?;
         done = progress.listed;
         left = Tally {
             objects: all.objects.saturating_sub(done.objects),
@@ -95,16 +94,13 @@ pub(super) fn describe(
     let work = |objects: u64, bytes: u64| objects.saturating_mul(1 << 20).saturating_add(bytes);
     let estimate =
         |done: u64, left: u64| u64::try_from((elapsed * u128::from(left)).checked_div(done.into())?).ok();
-    let is_paused = progress.phase != TransferPhase::Done
-        && queries::job(tables, JobId::Transfer.name())
-            .map_err(fault)?
-            .paused;
-    let hold = RecoveryHold::on(tables, JobId::Transfer.name()).map_err(fault)?;
+    let is_paused =
+        progress.phase != TransferPhase::Done && queries::job(tables, JobId::Transfer.name())?.paused;
+    let hold = RecoveryHold::on(tables, JobId::Transfer.name())?;
     let is_held = (progress.phase != TransferPhase::Done || is_following(row))
         && hold.is_some_and(|hold| holds_transfer(&hold, row));
     Ok(Transfer {
-        bucket: queries::bucket(tables, key.bucket)
-            .map_err(fault)?
+        bucket: queries::bucket(tables, key.bucket)?
             .map(|record| record.name.to_string())
             .unwrap_or_default(),
         id: key.transfer.0,

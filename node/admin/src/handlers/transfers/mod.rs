@@ -11,7 +11,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use api_admin::port::{Admin, Error};
+use api_admin::port::Admin;
 use api_admin::proto::transfers_server::Transfers;
 use api_admin::proto::{
     EstimateTransferRequest, ListSkippedRequest, ListTransfersRequest, SkippedList, SkippedObject, Transfer,
@@ -33,7 +33,8 @@ use raft_types::{BucketId, BucketName, TransferId};
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::service::{AdminService, fault, no_outcome, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, require};
 
 const PAGE: usize = 1000;
 const LONGEST_CURSOR: usize = 16 << 10;
@@ -67,8 +68,7 @@ impl Transfers for Administrator {
     ) -> Result<Response<TransferList>, Status> {
         let service = self.service()?;
         let transfers = service.query(|tables| {
-            queries::transfers(tables)
-                .map_err(fault)?
+            queries::transfers(tables)?
                 .iter()
                 .map(|(key, row)| describe(tables, key, row))
                 .collect()
@@ -123,7 +123,7 @@ impl Transfers for Administrator {
         let ListSkippedRequest { bucket, id, from } = request.into_inner();
         let rows = service.query(move |tables| {
             let (key, _) = named(tables, &bucket, id)?;
-            queries::skipped(tables, key.bucket, key.transfer, from, PAGE).map_err(fault)
+            Ok(queries::skipped(tables, key.bucket, key.transfer, from, PAGE)?)
         });
         let objects = rows.await?.into_iter().map(|row| SkippedObject {
             key: row.key,
@@ -192,8 +192,7 @@ impl AdminService {
         match self
             .metadata
             .execute(Command::ChangeTransfer(Box::new(command)))
-            .await
-            .map_err(|error| no_outcome(&error))?
+            .await?
         {
             Outcome::Done => {}
             Outcome::Rejected(Rejection::Changed | Rejection::NoSuchBucket) => return Err(changed()),
@@ -207,9 +206,7 @@ impl AdminService {
             status(
                 tables,
                 &key,
-                &queries::transfer(tables, key.bucket, key.transfer)
-                    .map_err(fault)?
-                    .ok_or_else(changed)?,
+                &queries::transfer(tables, key.bucket, key.transfer)?.ok_or_else(changed)?,
             )
         })
         .await
@@ -219,15 +216,14 @@ impl AdminService {
 fn bucket_named(tables: &impl ReadTables, name: &str) -> Result<(BucketId, BucketRecord), Error> {
     require(tables, Feature::Transfers)?;
     let name = BucketName::new(name).map_err(|error| Error::Invalid(error.to_string()))?;
-    queries::bucket_by_name(tables, &name)
-        .map_err(fault)?
+    queries::bucket_by_name(tables, &name)?
         .ok_or_else(|| Error::NotFound(format!("there is no bucket {name}")))
 }
 
 fn named(tables: &impl ReadTables, name: &str, id: u32) -> Result<(TransferKey, TransferRecord), Error> {
     let bucket = bucket_named(tables, name)?.0;
     let transfer = TransferId(id);
-    let row = queries::transfer(tables, bucket, transfer).map_err(fault)?;
+    let row = queries::transfer(tables, bucket, transfer)?;
     let missing = || {
         Error::NotFound(format!(
             "bucket {name} has no transfer {id}; see `holdfast admin transfers`"

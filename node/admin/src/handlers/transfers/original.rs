@@ -1,6 +1,5 @@
 //! `object verify` for an imported object that has no replica yet.
 
-use api_admin::port::Error;
 use api_admin::proto::ReplicaVerification;
 use node_backend::ByteRange;
 use node_backend::plain::PlainStore;
@@ -10,7 +9,8 @@ use raft_machine::ReadTables;
 use raft_types::records::{ObjectRecord, TransferSpec};
 use raft_types::{BucketId, ObjectKey};
 
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 /// Bytes read per response: the size of the largest blob.
 const BYTES_PER_RESPONSE: u64 = 1 << 30;
@@ -34,7 +34,7 @@ impl OriginalPart {
         object: &ObjectRecord,
         from: u64,
     ) -> Result<Option<Self>, Error> {
-        let Some(original) = OriginalLocation::of(tables, bucket, key, object).map_err(fault)? else {
+        let Some(original) = OriginalLocation::of(tables, bucket, key, object)? else {
             return Ok(None);
         };
         let start = from.min(object.size);

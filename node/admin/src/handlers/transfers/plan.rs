@@ -2,7 +2,6 @@
 
 use std::ops::RangeInclusive;
 
-use api_admin::port::Error;
 use api_admin::proto::{TransferOptions, TransferRequest};
 use node_backend::plain::Location;
 use raft_machine::{ReadTables, queries};
@@ -13,7 +12,8 @@ use raft_types::{BackendName, TransferId, limits};
 
 use super::describe::is_following;
 use super::{bucket_named, private_tmp};
-use crate::base::service::{AdminService, backend_named, fault};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, backend_named};
 
 const LONGEST_PREFIX: usize = 512;
 const FOLLOW_MS: RangeInclusive<u64> = 1000..=30 * 86_400_000;
@@ -38,10 +38,7 @@ impl AdminService {
                 transfer: TransferId(bucket.transfers + 1),
             };
             let spec = parse(tables, request, options)?;
-            Ok((
-                Plan { key, spec, bucket },
-                queries::transfers(tables).map_err(fault)?,
-            ))
+            Ok((Plan { key, spec, bucket }, queries::transfers(tables)?))
         });
         let (mut plan, others) = read.await?;
         if plan.spec.is_export
@@ -62,7 +59,7 @@ impl AdminService {
                 None
             };
             if let Some(why) = objection {
-                let bucket = queries::bucket(&self.metadata.local(), key.bucket).map_err(fault)?;
+                let bucket = queries::bucket(&self.metadata.local(), key.bucket)?;
                 let name = bucket.map(|record| record.name.to_string()).unwrap_or_default();
                 return Err(Error::Refused(format!(
                     "transfer {} of bucket {name} {why}",
@@ -195,7 +192,7 @@ fn parse(
         source_bucket: options.source_bucket,
         refreshes_attributes: false,
     };
-    if spec.needs_level_6() && !queries::has_live_transfers(tables).map_err(fault)? {
+    if spec.needs_level_6() && !queries::has_live_transfers(tables)? {
         return Err(Error::Refused(format!(
             "--update, --deletes, --follow, --versions and --source-bucket require feature level {}: `holdfast admin \
              cluster upgrade` shows whether the cluster can be raised to it",

@@ -1,6 +1,5 @@
 //! Looks at the store before a transfer starts: estimates and warnings.
 
-use api_admin::port::Error;
 use api_admin::proto::TransferEstimate;
 use bytes::Bytes;
 use node_backend::meter::housekeeping;
@@ -15,7 +14,8 @@ use raft_types::BucketId;
 
 use super::plan::Plan;
 use super::{PAGE, check_cursor, store_failed};
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 const PAGES_ESTIMATED: usize = 10;
 
@@ -33,7 +33,7 @@ impl Plan {
         if self.spec.is_export {
             return Ok(None);
         }
-        let is_copied = copied_lock::is_current(&service.metadata.local(), self.key.bucket).map_err(fault)?;
+        let is_copied = copied_lock::is_current(&service.metadata.local(), self.key.bucket)?;
         Ok(node_storage::lock_text::locks_of_copies(
             self.bucket.lock,
             is_copied,
@@ -49,7 +49,7 @@ impl Plan {
             Bytes::new(),
             ExpiryTime::assumed(SystemClock.now().0),
         );
-        let Some(rules) = rules.map_err(fault)?.filter(|_| !self.spec.is_export) else {
+        let Some(rules) = rules?.filter(|_| !self.spec.is_export) else {
             self.scan(service, "", 1).await?;
             return Ok(Vec::new());
         };
@@ -89,7 +89,7 @@ impl Plan {
         }
         let factor = service.backends.policy().default_factor(&self.bucket.name);
         let gets = u64::from(self.spec.copies_all || factor > 1);
-        let is_live = queries::has_live_transfers(&service.metadata.local()).map_err(fault)?;
+        let is_live = queries::has_live_transfers(&service.metadata.local())?;
         let heads = u64::from(self.spec.backend.is_some() || !is_live);
         let mut estimate = TransferEstimate {
             next: Some(after),
@@ -132,7 +132,7 @@ fn estimate_export(
             start: ListStart::from_marker(cursor.into(), b"", b""),
             limit: PAGE,
         };
-        let page = queries::list_objects(tables, &query).map_err(fault)?;
+        let page = queries::list_objects(tables, &query)?;
         let mut last_key = None;
         for entry in page.entries {
             if let ListEntry::Object(key, object) = entry {

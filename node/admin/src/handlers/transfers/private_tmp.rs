@@ -1,7 +1,8 @@
 //! Refuses exports into the `/tmp` and `/var/tmp` of systemd's `PrivateTmp`, which are deleted when the service stops.
 
-use api_admin::port::Error;
 use node_backend::plain::Location;
+
+use crate::base::error::Error;
 
 pub(super) async fn check_target(target: &Location) -> Result<(), Error> {
     // A system without this file has no systemd.

@@ -1,6 +1,5 @@
 //! The `TransferRuns` service.
 
-use api_admin::port::Error;
 use api_admin::proto::transfer_runs_server::TransferRuns;
 use api_admin::proto::{
     EstimateRunRequest, ListRunsRequest, RunEstimate, RunList, RunRequest, SkippedObject, TransferComparison,
@@ -17,7 +16,7 @@ use tonic::{Request, Response, Status};
 use super::describe::{is_following, status};
 use super::{check_cursor, named, store_failed};
 use crate::base::administrator::Administrator;
-use crate::base::service::fault;
+use crate::base::error::Error;
 
 const MAX_HIDDEN_KEYS: usize = 100;
 
@@ -57,7 +56,7 @@ impl TransferRuns for Administrator {
     async fn list_runs(&self, _: Request<ListRunsRequest>) -> Result<Response<RunList>, Status> {
         let list = self.service()?.query(|tables| {
             let mut list = RunList::default();
-            for (key, row) in queries::transfers(tables).map_err(fault)? {
+            for (key, row) in queries::transfers(tables)? {
                 list.transfers.push(status(tables, &key, &row)?);
             }
             Ok(list)

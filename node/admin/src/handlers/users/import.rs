@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use api_admin::port::{AdminCaller, Error};
+use api_admin::port::AdminCaller;
 use api_admin::proto::{
     ImportUserRequest, ImportedKey, ImportedUser, RegisterAccessKeyRequest, UserAccessKey,
 };
@@ -19,8 +19,8 @@ use raft_types::{BucketId, PrincipalName};
 use super::list::describe_key;
 use super::validate::{self, MAX_BUCKETS};
 use super::{MAX_KEYS, MAX_USERS};
-use crate::base::error::HandlerError;
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 use crate::handlers::accounts::bucket_policy::{BucketPolicy, PolicyReview};
 use crate::handlers::accounts::named_policies::EntityPlan;
 use crate::handlers::accounts::rights::Rights;
@@ -39,10 +39,7 @@ struct Plan {
 }
 
 impl AdminService {
-    pub(crate) async fn import_user(
-        &self,
-        request: &ImportUserRequest,
-    ) -> Result<ImportedUser, HandlerError> {
+    pub(crate) async fn import_user(&self, request: &ImportUserRequest) -> Result<ImportedUser, Error> {
         let name = validate::new_name(&request.name)?;
         if let Some(parent) = &request.parent {
             validate::new_name(parent)?;
@@ -50,8 +47,7 @@ impl AdminService {
         if request.keys.len() > MAX_OFFERED_KEYS {
             return Err(Error::Invalid(format!(
                 "the user has more than {MAX_OFFERED_KEYS} keys; delete some at the source"
-            ))
-            .into());
+            )));
         }
         let existing = self.user(&name).await?;
         let mut taken = self.keys_of_others(&name).await?;
@@ -102,7 +98,7 @@ impl AdminService {
             if !policies.is_empty() || !entities.missing.is_empty() || !is_same {
                 return Err(Error::Refused(format!(
                     "user {name} exists with other keys or rights; to replace it, delete it, release its name and import again"
-                )).into());
+                )));
             }
             report.state = String::from("exists");
         } else if !request.dry_run {
@@ -117,9 +113,9 @@ impl AdminService {
             self.put_user(&name, reserve).await?;
             for (key, entity) in &entities.missing {
                 let added = self.edit_entity(key, |state| match state.stored(key) {
-                    Some(_) => {
-                        Err(Error::Changed("rights were changed meanwhile; import again".to_owned()).into())
-                    }
+                    Some(_) => Err(Error::Changed(
+                        "rights were changed meanwhile; import again".to_owned(),
+                    )),
                     None => Ok(Some(entity.clone())),
                 });
                 Box::pin(added).await?;
@@ -132,9 +128,9 @@ impl AdminService {
                 .replace(user.clone())
                 .filter(|old| !is_placeholder(old))
             {
-                Some(_) => {
-                    Err(Error::Changed(format!("user {name} was created meanwhile; import again")).into())
-                }
+                Some(_) => Err(Error::Changed(format!(
+                    "user {name} was created meanwhile; import again"
+                ))),
                 None => Ok(()),
             };
             self.put_user(&name, create).await?;
@@ -143,7 +139,7 @@ impl AdminService {
     }
 
     /// Records the parent of a service account, so that taking the parent's access away can name the account.
-    async fn tag_parent(&self, request: &ImportUserRequest) -> Result<(), HandlerError> {
+    async fn tag_parent(&self, request: &ImportUserRequest) -> Result<(), Error> {
         let Some(parent) = &request.parent else {
             return Ok(());
         };
@@ -174,7 +170,7 @@ impl AdminService {
     async fn plan_entities(&self, request: &ImportUserRequest, is_new: bool) -> Result<EntityPlan, Error> {
         let state = self.entities().await?;
         let has_row = state.stored(&EntityKind::User.key(&request.name)).is_some();
-        let has_level = queries::has_feature(&self.metadata.local(), Feature::Teams).map_err(fault)?;
+        let has_level = queries::has_feature(&self.metadata.local(), Feature::Teams)?;
         let is_named =
             request.policy_names.len() == request.policies.len() && request.session_policy.is_none();
         // An existing user without a row was imported by bucket policy.
@@ -197,7 +193,7 @@ impl AdminService {
         &self,
         admin: &AdminCaller,
         request: RegisterAccessKeyRequest,
-    ) -> Result<UserAccessKey, HandlerError> {
+    ) -> Result<UserAccessKey, Error> {
         let pair = request.key.unwrap_or_default();
         let limits = request.limits.unwrap_or_default();
         let name = self.managed_user(&limits.user).await?;
@@ -213,7 +209,7 @@ impl AdminService {
             let mut taken = of_others.clone();
             taken.extend(user.keys.iter().map(|own| own.id.clone()));
             if let Some(why) = key_problem(&pair, &taken, user.keys.len()) {
-                return Err(Error::Refused(format!("cannot register the key: {why}")).into());
+                return Err(Error::Refused(format!("cannot register the key: {why}")));
             }
             validate::within_login(admin, user, &key)?;
             user.keys.push(key.clone());
@@ -227,7 +223,9 @@ impl AdminService {
                 Ok(())
             });
             undone.await?;
-            return Err(Error::Refused("another user got this id meanwhile; use another".to_owned()).into());
+            return Err(Error::Refused(
+                "another user got this id meanwhile; use another".to_owned(),
+            ));
         }
         Ok(added)
     }
@@ -235,13 +233,13 @@ impl AdminService {
     pub(crate) async fn policy_review(&self) -> Result<PolicyReview, Error> {
         let configured = self.configured_users().await?;
         let read = self.query(|tables| {
-            let managed = queries::users(tables).map_err(fault)?;
+            let managed = queries::users(tables)?;
             Ok(PolicyReview {
                 users: managed.iter().map(|(name, _)| name.to_string()).collect(),
-                has_history: queries::has_feature(tables, Feature::History).map_err(fault)?,
-                has_teams: queries::has_feature(tables, Feature::Teams).map_err(fault)?,
-                has_level_9: raft_machine::pair::accepts_level_9(tables).map_err(fault)?,
-                has_level_6: queries::has_feature(tables, Feature::Tenants).map_err(fault)?,
+                has_history: queries::has_feature(tables, Feature::History)?,
+                has_teams: queries::has_feature(tables, Feature::Teams)?,
+                has_level_9: raft_machine::pair::accepts_level_9(tables)?,
+                has_level_6: queries::has_feature(tables, Feature::Tenants)?,
             })
         });
         let mut review = read.await?;
@@ -250,12 +248,12 @@ impl AdminService {
     }
 
     /// The key ids of all other users. Fails if there cannot be a managed user of this name.
-    pub(super) async fn keys_of_others(&self, name: &PrincipalName) -> Result<HashSet<String>, HandlerError> {
+    pub(super) async fn keys_of_others(&self, name: &PrincipalName) -> Result<HashSet<String>, Error> {
         let configured = self.configured_users().await?;
         if configured.iter().any(|user| user.name == name.as_str()) {
-            return Err(super::file_managed("user", name.as_str()).into());
+            return Err(super::file_managed("user", name.as_str()));
         }
-        let mut managed = self.query(|tables| queries::users(tables).map_err(fault)).await?;
+        let mut managed = self.query(|tables| Ok(queries::users(tables)?)).await?;
         managed.retain(|(other, _)| other != name);
         if managed.len() >= MAX_USERS {
             return Err(super::too_many_users());
@@ -327,7 +325,7 @@ pub(super) fn key_problem(key: &ImportedKey, taken: &HashSet<String>, count: usi
 }
 
 fn plan(tables: &impl ReadTables, request: &ImportUserRequest, review: &PolicyReview) -> Result<Plan, Error> {
-    let buckets = queries::buckets_after(tables, None, usize::MAX).map_err(fault)?;
+    let buckets = queries::buckets_after(tables, None, usize::MAX)?;
     let names: BTreeSet<&str> = buckets.iter().map(|(_, bucket)| bucket.name.as_str()).collect();
     let mut rights = Rights::of(request, &names);
     let mut report = ImportedUser::default();
@@ -347,7 +345,7 @@ fn plan(tables: &impl ReadTables, request: &ImportUserRequest, review: &PolicyRe
     // Any bucket may hold statements of a deleted user of this name.
     for (id, bucket) in &buckets {
         let name = bucket.name.as_str();
-        let documents = queries::bucket_documents(tables, *id).map_err(fault)?;
+        let documents = queries::bucket_documents(tables, *id)?;
         let stored = documents.iter().find(|document| document.kind == kind);
         let mut policy = BucketPolicy::parse(stored.map_or("", |document| document.text.as_str()));
         let statements = rights.statements.remove(name).unwrap_or_default();
@@ -357,7 +355,7 @@ fn plan(tables: &impl ReadTables, request: &ImportUserRequest, review: &PolicyRe
         }
         if policy.set_user(&request.name, statements) {
             let refused = |why: String| Error::Refused(format!("the policy of bucket {name}: {why}"));
-            let declared = queries::declaration(tables, *id).map_err(fault)?;
+            let declared = queries::declaration(tables, *id)?;
             if declared.kinds.contains(&kind) {
                 return Err(refused(
                     "it is declared in the settings; create the user, and add its rights there".to_owned(),

@@ -7,7 +7,6 @@ pub(crate) mod site;
 pub(crate) mod validate;
 
 use api_admin::authenticated_caller;
-use api_admin::port::Error;
 use api_admin::proto::users_server::Users;
 use api_admin::proto::{
     CreateAccessKeyRequest, DeleteAccessKeyRequest, DeleteUserRequest, ListUsersRequest, NewAccessKey,
@@ -31,8 +30,8 @@ use raft_types::records::{AccessKeyRecord, FormerNameRecord, NameKind, UserRecor
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
-use crate::base::error::HandlerError;
-use crate::base::service::{AdminService, Seen, fault, no_outcome, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, Seen, require};
 use crate::handlers::reach::Changed;
 use crate::handlers::tenants::name_refused;
 
@@ -42,12 +41,12 @@ const MAX_KEYS: usize = 20;
 /// Tries of a change that loses against concurrent changes of the same user.
 const ATTEMPTS: usize = 10;
 
-fn too_many_users() -> HandlerError {
-    HandlerError::limit_exceeded(&format!("there are {MAX_USERS} users"), "delete one")
+fn too_many_users() -> Error {
+    Error::limit_exceeded(&format!("there are {MAX_USERS} users"), "delete one")
 }
 
-fn user_too_large() -> HandlerError {
-    HandlerError::limit_exceeded(
+fn user_too_large() -> Error {
+    Error::limit_exceeded(
         "the user and its keys would exceed 32 KiB",
         "use fewer or shorter scopes",
     )
@@ -59,8 +58,7 @@ impl Users for Administrator {
         let service = self.service()?;
         let after = request.into_inner().after;
         let configured = service.configured_users().await?;
-        let page =
-            service.query(move |tables| list::page(tables, configured, after.as_deref()).map_err(fault));
+        let page = service.query(move |tables| Ok(list::page(tables, configured, after.as_deref())?));
         Ok(Response::new(page.await?))
     }
 
@@ -69,7 +67,7 @@ impl Users for Administrator {
         let service = self.service()?;
         let change = request.into_inner();
         let name = validate::new_name(&change.name)?;
-        let exists = || HandlerError::already_exists(&format!("user {name}"));
+        let exists = || Error::already_exists(&format!("user {name}"));
         if service
             .configured_users()
             .await?
@@ -78,12 +76,7 @@ impl Users for Administrator {
         {
             return Err(exists().into());
         }
-        if service
-            .query(|tables| queries::users(tables).map_err(fault))
-            .await?
-            .len()
-            >= MAX_USERS
-        {
+        if service.query(|tables| Ok(queries::users(tables)?)).await?.len() >= MAX_USERS {
             return Err(too_many_users().into());
         }
         let mut user = UserRecord {
@@ -137,7 +130,7 @@ impl Users for Administrator {
             None => service.managed_user(&request.get_ref().name).await?,
         };
 
-        let buckets = service.query(|tables| queries::buckets_after(tables, None, usize::MAX).map_err(fault));
+        let buckets = service.query(|tables| Ok(queries::buckets_after(tables, None, usize::MAX)?));
         if let Some((_, bucket)) = buckets.await?.iter().find(|(_, bucket)| bucket.owner == name) {
             let why = format!(
                 "user {name} owns the bucket {}; delete its buckets, give them away with `holdfast admin buckets set-owner`, or disable the user",
@@ -148,11 +141,7 @@ impl Users for Administrator {
         let before = service.metadata.local();
         let user = if person.is_some() {
             let forget = Command::PutPerson(Box::new(PutPerson::new(name.clone(), None)));
-            service
-                .metadata
-                .execute(forget)
-                .await
-                .map_err(|error| no_outcome(&error))?;
+            service.metadata.execute(forget).await.map_err(Error::from)?;
             warnings::add(["this removes the person only from the list; to end their access, remove them at the issuer and run `holdfast admin access roles revoke`".to_owned()]);
             UserRecord::default()
         } else {
@@ -229,14 +218,12 @@ impl Users for Administrator {
             {
                 return Err(Error::Refused(
                     "the key has expired, and so would its replacement; create a new key".to_owned(),
-                )
-                .into());
+                ));
             }
             if old.disabled {
                 return Err(Error::Refused(
                     "the key is disabled; enable it first, or create a new key".to_owned(),
-                )
-                .into());
+                ));
             }
             validate::within_login(&admin, user, &old)?;
             user.keys[index].expires = Some(old.expires.map_or(end, |expires| expires.min(end)));
@@ -277,7 +264,7 @@ impl AdminService {
     /// The configured and the managed users, without their usage.
     pub(crate) async fn all_users(&self) -> Result<Vec<User>, Error> {
         let mut users = self.configured_users().await?;
-        let managed = self.query(|tables| queries::users(tables).map_err(fault)).await?;
+        let managed = self.query(|tables| Ok(queries::users(tables)?)).await?;
         users.extend(managed.iter().map(|(name, user)| list::describe(name, user)));
         Ok(users)
     }
@@ -287,7 +274,7 @@ impl AdminService {
         let users = self.query(move |tables| {
             let settings = agreement.shared_in(tables);
             let (_, settings) = settings.map_err(|error| Error::Internal(error.to_string()))?;
-            let revoked = secrets::revoked_access_keys(tables).map_err(fault)?;
+            let revoked = secrets::revoked_access_keys(tables)?;
             Ok(list::configured(&settings, &revoked))
         });
         users.await
@@ -307,7 +294,7 @@ impl AdminService {
         let Ok(name) = PrincipalName::new(text) else {
             return Ok(None);
         };
-        self.query(move |tables| Ok(queries::person(tables, &name).map_err(fault)?.map(|_| name)))
+        self.query(move |tables| Ok(queries::person(tables, &name)?.map(|_| name)))
             .await
     }
 
@@ -332,7 +319,7 @@ impl AdminService {
         let name = name.clone();
         let user = self.query(move |tables| {
             require(tables, Feature::Users)?;
-            queries::user(tables, &name).map_err(fault)
+            Ok(queries::user(tables, &name)?)
         });
         user.await
     }
@@ -341,8 +328,8 @@ impl AdminService {
     async fn put_user<R>(
         &self,
         name: &PrincipalName,
-        change: impl Fn(&mut Option<UserRecord>) -> Result<R, HandlerError>,
-    ) -> Result<R, HandlerError> {
+        change: impl Fn(&mut Option<UserRecord>) -> Result<R, Error>,
+    ) -> Result<R, Error> {
         for _ in 0..ATTEMPTS {
             let mut user = self.user(name).await?;
             let revision = user.as_ref().map_or(0, |user| user.revision);
@@ -376,28 +363,25 @@ impl AdminService {
                 let commands = vec![command];
                 command = Command::Batch(Batch { commands });
             }
-            match self
-                .metadata
-                .execute(command)
-                .await
-                .map_err(|error| no_outcome(&error))?
-            {
+            match self.metadata.execute(command).await? {
                 Outcome::Done => return Ok(result),
                 Outcome::Rejected(Rejection::Changed) => {}
                 Outcome::Rejected(Rejection::RecordTooLarge) => {
                     return Err(user_too_large());
                 }
-                other => return Err(Error::Internal(format!("unexpected outcome {other:?}")).into()),
+                other => return Err(Error::Internal(format!("unexpected outcome {other:?}"))),
             }
         }
-        Err(Error::Changed(format!("others keep changing user {name}; try again")).into())
+        Err(Error::Changed(format!(
+            "others keep changing user {name}; try again"
+        )))
     }
 
     async fn edit_user<R>(
         &self,
         name: &PrincipalName,
-        change: impl Fn(&mut UserRecord) -> Result<R, HandlerError>,
-    ) -> Result<R, HandlerError> {
+        change: impl Fn(&mut UserRecord) -> Result<R, Error>,
+    ) -> Result<R, Error> {
         self.put_user(name, |row| {
             change(row.as_mut().ok_or_else(|| no_user(name.as_str()))?)
         })
@@ -408,12 +392,12 @@ impl AdminService {
     async fn edit_key<R>(
         &self,
         id: &str,
-        change: impl Fn(&PrincipalName, &mut UserRecord, usize) -> Result<R, HandlerError>,
-    ) -> Result<R, HandlerError> {
+        change: impl Fn(&PrincipalName, &mut UserRecord, usize) -> Result<R, Error>,
+    ) -> Result<R, Error> {
         let index_in = |user: &UserRecord| user.keys.iter().position(|key| key.id == id);
         // A secret passed by mistake must not be echoed.
         let no_key = || Error::NotFound("there is no access key with this id".to_owned());
-        let users = self.query(|tables| queries::users(tables).map_err(fault)).await?;
+        let users = self.query(|tables| Ok(queries::users(tables)?)).await?;
         let Some((name, _)) = users.iter().find(|(_, user)| index_in(user).is_some()) else {
             let configured = self.configured_users().await?;
             let is_configured = configured
@@ -421,9 +405,9 @@ impl AdminService {
                 .flat_map(|user| &user.keys)
                 .any(|key| key.id == id);
             return Err(if is_configured {
-                file_managed("access key", id).into()
+                file_managed("access key", id)
             } else {
-                no_key().into()
+                no_key()
             });
         };
         self.edit_user(name, |user| {
@@ -437,9 +421,9 @@ impl AdminService {
         &self,
         user: &mut UserRecord,
         template: AccessKeyRecord,
-    ) -> Result<NewAccessKey, HandlerError> {
+    ) -> Result<NewAccessKey, Error> {
         if user.keys.len() >= MAX_KEYS {
-            return Err(HandlerError::limit_exceeded(
+            return Err(Error::limit_exceeded(
                 &format!("the user has {MAX_KEYS} keys"),
                 "delete one",
             ));

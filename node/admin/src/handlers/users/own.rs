@@ -1,6 +1,5 @@
 //! What a user can see and change of its own account, without an admin role.
 
-use api_admin::port::Error;
 use api_admin::proto::{CreateAccessKeyRequest, NewAccessKey, User};
 use api_s3::port::Caller;
 use node_common::audit;
@@ -11,8 +10,8 @@ use raft_types::records::UserRecord;
 
 use super::list::describe;
 use super::validate;
-use crate::base::error::HandlerError;
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 /// The caller's view of its user.
 pub struct Account {
@@ -51,7 +50,7 @@ impl AdminService {
         user.keys.retain(|key| manages_keys || is_own(&key.id));
         let sees_usage = manages_keys || user.keys.iter().all(|key| key.scopes.is_empty());
         let used_bytes = self
-            .query(move |tables| Owners::default().used_bytes(tables, &name).map_err(fault))
+            .query(move |tables| Ok(Owners::default().used_bytes(tables, &name)?))
             .await?;
         Ok(Account {
             user,
@@ -69,8 +68,7 @@ impl AdminService {
         let limits = validate::key(request)?;
         let key = self
             .edit_own_keys(caller, |user| self.add_key(user, limits.clone()))
-            .await
-            .map_err(HandlerError::into_released)?;
+            .await?;
         audit!(INFO, "console.access_key_create", user = %caller.user(), login = %caller.access_key(), access_key = key.access_key_id, "user created an access key");
         Ok(key)
     }
@@ -83,14 +81,12 @@ impl AdminService {
         }
         let delete = |user: &mut UserRecord| {
             let Some(index) = user.keys.iter().position(|key| key.id == id) else {
-                return Err(Error::NotFound("you have no access key with this id".to_owned()).into());
+                return Err(Error::NotFound("you have no access key with this id".to_owned()));
             };
             user.keys.remove(index);
             Ok(())
         };
-        self.edit_own_keys(caller, delete)
-            .await
-            .map_err(HandlerError::into_released)?;
+        self.edit_own_keys(caller, delete).await?;
         audit!(INFO, "console.access_key_delete", user = %caller.user(), login = %caller.access_key(), access_key = id, "user deleted an access key");
         Ok(())
     }
@@ -99,8 +95,8 @@ impl AdminService {
     async fn edit_own_keys<R>(
         &self,
         caller: &Caller,
-        change: impl Fn(&mut UserRecord) -> Result<R, HandlerError>,
-    ) -> Result<R, HandlerError> {
+        change: impl Fn(&mut UserRecord) -> Result<R, Error>,
+    ) -> Result<R, Error> {
         self.check_unexposed(caller)?;
         let name = user_name(caller)?;
         let edit = |row: &mut Option<UserRecord>| match row {
@@ -108,8 +104,7 @@ impl AdminService {
             _ => Err(Error::Refused(
                 "only a managed user's key without limits or expiry can manage keys; ask an administrator"
                     .to_owned(),
-            )
-            .into()),
+            )),
         };
         self.put_user(&name, edit).await
     }

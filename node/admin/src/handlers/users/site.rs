@@ -1,13 +1,12 @@
 //! The user as whom the other site of a replicated bucket signs. It has one key and no grants.
 
-use api_admin::port::Error;
 use api_admin::proto::{ImportedKey, NewAccessKey};
 use raft::{Clock, SystemClock};
 use raft_types::PrincipalName;
 use raft_types::records::{AccessKeyRecord, UserRecord};
 
 use super::import::key_problem;
-use crate::base::error::HandlerError;
+use crate::base::error::Error;
 use crate::base::service::AdminService;
 
 /// Stored keys are recognized by this text. Never reword it.
@@ -24,7 +23,7 @@ impl AdminService {
         name: &PrincipalName,
         bucket: &str,
         given: Option<&NewAccessKey>,
-    ) -> Result<NewAccessKey, HandlerError> {
+    ) -> Result<NewAccessKey, Error> {
         let taken = self.keys_of_others(name).await?;
         let mut user = UserRecord {
             created: SystemClock.now(),
@@ -35,7 +34,7 @@ impl AdminService {
             key.id.clone_from(&given.access_key_id);
             key.secret.clone_from(&given.secret_access_key);
             if let Some(why) = key_problem(&key, &taken, 0) {
-                return Err(Error::Refused(format!("cannot accept the standby's key: {why}")).into());
+                return Err(Error::Refused(format!("cannot accept the standby's key: {why}")));
             }
             user.keys.push(self.seal_key(&key)?);
             given.clone()
@@ -48,7 +47,7 @@ impl AdminService {
         Ok(key)
     }
 
-    pub(crate) async fn delete_site_user(&self, name: &PrincipalName) -> Result<(), HandlerError> {
+    pub(crate) async fn delete_site_user(&self, name: &PrincipalName) -> Result<(), Error> {
         if self.user(name).await?.is_some() {
             Box::pin(self.put_user(name, |row| Ok(row.take()))).await?;
         }

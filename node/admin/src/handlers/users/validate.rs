@@ -1,6 +1,6 @@
 //! Checks the requests of the `Users` service and turns them into records.
 
-use api_admin::port::{AdminCaller, Error};
+use api_admin::port::AdminCaller;
 use api_admin::proto::{CreateAccessKeyRequest, UserChange};
 use node_cluster::warnings;
 use node_config::{KeyScope, OPERATOR};
@@ -8,6 +8,7 @@ use raft::{Clock, SystemClock};
 use raft_types::records::{AccessKeyRecord, AdminRole, UserRecord};
 use raft_types::{BucketName, MillisUtc, PrincipalName};
 
+use crate::base::error::Error;
 use crate::handlers::access_review::prefix_warning;
 
 const MAX_NAME: usize = 64;

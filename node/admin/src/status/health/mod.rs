@@ -20,7 +20,6 @@ mod writes;
 
 use std::collections::BTreeSet;
 
-use api_admin::port::Error;
 use api_admin::proto::{DiskUsage, Health, KeyDestruction};
 use node_common::findings::{Code, Finding};
 use node_planner::repair::Goals;
@@ -36,7 +35,8 @@ use self::reservations::{explain_stranded, stranded_advice};
 use self::writes::WriteScope;
 use super::{Facts, failed_check, listed};
 use crate::base::census::{Census, Layout, Placement};
-use crate::base::service::{AdminService, fault, is_recent};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, is_recent};
 use crate::handlers::holders::Holders;
 use crate::handlers::space_use::SpaceUse;
 
@@ -75,9 +75,7 @@ impl<'a> Findings<'a> {
         let mut findings = Self::start(service, view, facts);
         // Without a leader there are no reports, and every other node would look lost.
         if facts.leader().is_some() {
-            findings.check("redundancy", |findings| {
-                findings.redundancy(census?).map_err(fault)
-            });
+            findings.check("redundancy", |findings| Ok(findings.redundancy(census?)?));
             findings.check("space", Self::space);
             findings.check("free capacity", Self::capacity);
             findings.check("writes", Self::writes);

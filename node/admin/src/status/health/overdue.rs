@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use api_admin::port::Error;
 use node_cluster::settings::users::{declared_users, is_stale_key};
 use node_common::findings::Code;
 use node_common::human::span;
@@ -14,6 +13,7 @@ use raft_machine::{Fault, queries, secrets};
 use raft_types::records::BackendState;
 
 use super::Findings;
+use crate::base::error::Error;
 use crate::handlers::quarantine::earlier_incarnations;
 use crate::handlers::transfers;
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use api_admin::port::Error;
 use api_admin::proto::HeldJob;
 use node_storage::jobs::{JobId, KEY_DESTRUCTION, UPLOAD_EXPIRY, due_history_changes, stale_uploads};
 use node_storage::metadata::ExpiryTime;
@@ -13,7 +12,8 @@ use raft_types::history::HistoryChange;
 use raft_types::named_key::NamedKeyState;
 
 use super::{Count, MAX_UPLOADS};
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 /// Removed versions that are counted in one bucket.
 const MAX_REMOVALS: usize = 100_000;
@@ -31,7 +31,7 @@ impl AdminService {
                 UPLOAD_EXPIRY,
             ] {
                 let count = Count::new(view, &backends, &policy, ExpiryTime::assumed(now.0));
-                jobs.push(count.expiring(name).map_err(fault)?);
+                jobs.push(count.expiring(name)?);
             }
             jobs.retain(|job| job.partial || !job.work.is_empty());
             Ok(jobs)

@@ -3,7 +3,6 @@
 //! The row `baseline/KIND/NAME` has the stamps that those rights derive from, with the agreed one first, their digest,
 //! and a digest for each access key. It is checked against the entry's own stamps, so a lost write only causes narrowing.
 
-use api_admin::port::Error;
 use node_crypto::Purpose;
 use raft_types::current::Mirror;
 use raft_types::pair::catalog::{Entry, MirroredRecord};
@@ -15,6 +14,7 @@ use serde_json::{Value as Json, json};
 use super::export::{Catalog, Item, keys};
 use super::narrow::is_right;
 use super::store::{Site, execute};
+use crate::base::error::Error;
 
 /// The missing baselines that one exchange writes. More would delay the next revocation.
 const MAX_BACKFILLED: usize = 100;

@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api_admin::port::Error;
 use node_cluster::settings::users::{copy_user, declared_users, declares, is_settings_copy};
 use node_common::audit;
 use node_config::{ClusterSettings, access_keys};
@@ -21,7 +20,7 @@ use serde_json::{Value as Json, json};
 use super::super::channel::internal;
 use super::export::{Catalog, Item, Subject, keys};
 use super::store::{Site, invalid, managed_user, put_user};
-use crate::base::service::{fault, no_outcome};
+use crate::base::error::Error;
 use crate::handlers::users::validate::ensure;
 
 pub(super) const DECLARED: &str = "a site's settings declare it; change it there too";
@@ -44,11 +43,11 @@ impl Site<'_> {
             ensure(declared.is_none() || !has_key && new.is_some(), DECLARED)?;
             return Ok(vec![managed]);
         }
-        let replaced = queries::user(&catalog.view, name).map_err(fault)?;
+        let replaced = queries::user(&catalog.view, name)?;
         let replaced = replaced.filter(|_| !has_key);
         // Deleting a managed user also deletes its admin role and its entity.
         let entity = catalog.entity(&EntityKind::User.key(name.as_str()));
-        let has_entity = entity.map_err(fault)?.is_some();
+        let has_entity = entity?.is_some();
         let stays_managed = replaced
             .as_ref()
             .is_some_and(|user| user.role.is_some() || has_entity);
@@ -86,13 +85,13 @@ impl Site<'_> {
         let Subject::User(name) = &item.subject else {
             return Ok(());
         };
-        let Some(user) = queries::user(&catalog.view, name).map_err(fault)? else {
+        let Some(user) = queries::user(&catalog.view, name)? else {
             return Ok(());
         };
         let is_unchanged = item.row.stamps.last() == theirs.stamp.as_ref() && item.digest == item.row.digest;
         if !is_unchanged
             || catalog.declared.contains_key(name.as_str())
-            || !is_settings_copy(&catalog.view, name.as_str(), &user).map_err(fault)?
+            || !is_settings_copy(&catalog.view, name.as_str(), &user)?
         {
             return Ok(());
         }
@@ -103,7 +102,7 @@ impl Site<'_> {
             recorded.map_err(internal)?;
         }
         let deleted = Box::pin(metadata.execute(put_user(name, user.revision, None))).await;
-        let outcome = deleted.map_err(|error| no_outcome(&error))?;
+        let outcome = deleted?;
         ensure(outcome == Outcome::Done, "it has just changed")?;
         audit!(
             WARN,
@@ -129,7 +128,7 @@ impl Site<'_> {
     fn replace_settings(self, catalog: &Catalog, new: &ClusterSettings) -> Result<Command, Error> {
         let agreement = &self.service.agreement;
         agreement.validate(new).map_err(invalid)?;
-        let seen = queries::settings(&catalog.view).map_err(fault)?;
+        let seen = queries::settings(&catalog.view)?;
         let seen = seen.ok_or_else(|| internal("the cluster has no settings"))?;
         agreement.replace_command(&seen, new).map_err(invalid)
     }

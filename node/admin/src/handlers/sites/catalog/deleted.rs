@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 
-use api_admin::port::Error;
 use node_storage::replication::Discard;
 use raft_machine::{Fault, history, pair, queries};
 use raft_types::BucketId;
@@ -16,7 +15,8 @@ use super::exchange::{call, is_empty};
 use super::export::{Catalog, Item, Subject};
 use super::store::{Site, invalid, is_reverted};
 use super::{by_name, index, problem, survey};
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 use crate::handlers::users::validate::ensure;
 
 const NAMED_SNAPSHOTS: usize = 10;
@@ -97,7 +97,7 @@ fn obstacle(catalog: &Catalog, item: &Item) -> Result<Option<String>, Fault> {
 }
 
 pub(super) fn check_deletable(catalog: &Catalog, item: &Item) -> Result<(), Error> {
-    match obstacle(catalog, item).map_err(fault)? {
+    match obstacle(catalog, item)? {
         Some(what) => Err(invalid(format!("its deletion waits for {what}"))),
         None => Ok(()),
     }
@@ -117,7 +117,7 @@ fn successor(catalog: &Catalog, item: &Item) -> Result<Option<(BucketId, Entry)>
 
 impl Site<'_> {
     async fn keep_bucket(self, catalog: &Catalog, item: &mut Item, bucket: BucketId) -> Result<(), Error> {
-        if obstacle(catalog, item).map_err(fault)?.is_some() {
+        if obstacle(catalog, item)?.is_some() {
             item.row.is_local = true;
             item.row.digest = None;
             item.row.bucket = None;
@@ -147,7 +147,7 @@ impl Site<'_> {
             return Ok(());
         }
         let (catalog, mut item) = self.read(name).await?;
-        let Some((bucket, entry)) = successor(&catalog, &item).map_err(fault)? else {
+        let Some((bucket, entry)) = successor(&catalog, &item)? else {
             return Ok(());
         };
         let request = CatalogRequest::CheckReuse(Put {
@@ -172,9 +172,8 @@ impl Site<'_> {
         let (catalog, item) = self.read(&put.name).await?;
         let fits = match (item.bucket, &item.entry, &put.entry) {
             (Some(bucket), Some(Entry::Bucket(old)), Some(Entry::Bucket(new))) => {
-                let kept = history::record(&catalog.view, bucket).map_err(fault)?;
-                let has_only_snapshots =
-                    kept.newest_snapshot.is_some() && is_empty(&catalog, bucket).map_err(fault)?;
+                let kept = history::record(&catalog.view, bucket)?;
+                let has_only_snapshots = kept.newest_snapshot.is_some() && is_empty(&catalog, bucket)?;
                 has_only_snapshots && old.owner == new.owner && !is_reverted(old, new)
             }
             _ => false,

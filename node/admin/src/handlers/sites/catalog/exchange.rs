@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use api_admin::port::Error;
 use node_common::audit;
 use raft_machine::{Fault, queries, replication, teams};
 use raft_types::pair::PairState;
@@ -18,7 +17,7 @@ use super::export::{Catalog, Item, Subject, key_ids, keys};
 use super::levels::needs_level_9;
 use super::narrow::{adopted, narrower};
 use super::store::{Site, invalid, put_user};
-use crate::base::service::fault;
+use crate::base::error::Error;
 use crate::handlers::users::validate::ensure;
 
 const MAX_STAMPS: usize = 100;
@@ -110,7 +109,7 @@ impl Site<'_> {
         let name = name.to_owned();
         let read = self.service.query(move |view| {
             let catalog = Catalog::read(view, &agreement)?;
-            let item = catalog.item(name).map_err(fault)?;
+            let item = catalog.item(name)?;
             Ok((catalog, item.ok_or_else(|| invalid("its name is invalid"))?))
         });
         read.await
@@ -171,7 +170,7 @@ impl Site<'_> {
         }
         let mut commands = vec![ChangeSecrets::Revoke(Revoke { ids }).command()];
         if let Subject::User(name) = &item.subject
-            && let Some(mut user) = queries::user(&catalog.view, name).map_err(fault)?
+            && let Some(mut user) = queries::user(&catalog.view, name)?
         {
             user.keys.retain(|key| !revoked.contains(&key.id));
             commands.push(put_user(name, user.revision, Some(user)));
@@ -264,7 +263,7 @@ impl Site<'_> {
         added: &[AccessKeyRecord],
     ) -> Result<Option<Entry>, Error> {
         ensure(!has_replaced_key(catalog, item, other), DECLARED)?;
-        let all = teams::all(&catalog.view).map_err(fault)?;
+        let all = teams::all(&catalog.view)?;
         let mut narrowed = narrower(&all, &item.subject, item.entry.as_ref(), other);
         if let Some(Entry::User(entry)) = &mut narrowed {
             entry.user.keys.extend_from_slice(added);
@@ -379,13 +378,13 @@ impl Site<'_> {
         }
         let has_revoked_key = keys(new).iter().any(|key| catalog.revoked.contains(&key.id));
         ensure(!has_revoked_key, "it has a key that the other site has revoked")?;
-        let adopts = may_adopt(&catalog, &item, new).map_err(fault)?;
+        let adopts = may_adopt(&catalog, &item, new)?;
         let rejoins = item.is_rejoining() && new.is_some();
         ensure(adopts || rejoins || !item.is_local, CLASH)?;
         let follows = if gives_way {
             // Where this site may have revoked a right, the sender must first narrow its entry.
             let is_merged = put.replaces == Some(item.content_id());
-            is_merged || may_copy(&catalog, &item, &put).map_err(fault)?
+            is_merged || may_copy(&catalog, &item, &put)?
         } else {
             item.is_known_to(&put.stamps) && (adopts || item.digest == item.row.digest)
         };
@@ -395,8 +394,8 @@ impl Site<'_> {
         // What this site has withdrawn from an unrecognized entry stays withdrawn, and counts as its edit.
         let mut kept = put.entry.clone();
         let is_own = item.is_local && !rejoins && !gives_way;
-        if is_own && kept != item.entry && had_rights(&catalog, &item).map_err(fault)? {
-            let all = teams::all(&catalog.view).map_err(fault)?;
+        if is_own && kept != item.entry && had_rights(&catalog, &item)? {
+            let all = teams::all(&catalog.view)?;
             kept = new.map(|new| adopted(&all, &item, new));
         }
         let commands = Box::pin(self.prepare(&catalog, &mut item, kept.as_ref())).await?;

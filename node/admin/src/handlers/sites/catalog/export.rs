@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api_admin::port::Error;
 use bytes::Bytes;
 use node_cluster::settings::agreement::Agreement;
 use node_cluster::settings::users::declared_users;
@@ -21,7 +20,7 @@ use serde_json::{Value as Json, json};
 
 use super::super::channel::{internal, secret_of};
 use super::baseline;
-use crate::base::service::fault;
+use crate::base::error::Error;
 
 /// Each kind sorts after those that it refers to.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -152,16 +151,16 @@ pub(super) struct Catalog {
 impl Catalog {
     pub(super) fn read(view: &View, agreement: &Agreement) -> Result<Box<Self>, Error> {
         let (_, settings) = agreement.settings_in(view).map_err(internal)?;
-        let revoked = secrets::revoked_access_keys(view).map_err(fault)?;
-        let pair = pair::get(view).map_err(fault)?;
+        let revoked = secrets::revoked_access_keys(view)?;
+        let pair = pair::get(view)?;
         Ok(Box::new(Self {
             view: view.clone(),
             declared: declared_users(&settings, &revoked),
             secret: Arc::clone(&agreement.secret),
-            has_level_9: queries::has_feature(view, Feature::CatalogBaselines).map_err(fault)?,
+            has_level_9: queries::has_feature(view, Feature::CatalogBaselines)?,
             roles: settings.to_json().map_err(internal)?["oidc"]["roles"].take(),
-            named_keys: BTreeMap::from_iter(named_keys::all(view).map_err(fault)?),
-            hosts: queries::website_hosts(view).map_err(fault)?,
+            named_keys: BTreeMap::from_iter(named_keys::all(view)?),
+            hosts: queries::website_hosts(view)?,
             receives: pair.is_some_and(|pair| pair.state.receives()),
             revoked,
             settings,

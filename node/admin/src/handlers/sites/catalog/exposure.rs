@@ -5,11 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use api_admin::port::Error;
 use raft_machine::queries;
 use raft_types::records::AccessKeyRecord;
 
 use super::export::{Item, keys};
+use crate::base::error::Error;
 use crate::base::service::AdminService;
 
 /// Sent among the revoked key ids. No shared id starts with a slash, so release 0.5.0 ignores it.

@@ -1,6 +1,5 @@
 //! Finds the entries that a site below feature level 9 cannot parse. Each site finalizes its upgrade on its own.
 
-use api_admin::port::Error;
 use api_s3::documents::Policy;
 use api_s3::documents::notification::NotificationRules;
 use raft_machine::pair;
@@ -14,7 +13,8 @@ use super::super::channel::Channel;
 use super::exchange::call;
 use super::export::{Item, Subject};
 use super::store::execute;
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 use crate::handlers::entities;
 
 /// Records that the other site has level 9, for [`pair::accepts_level_9`]. A standby does so too, because it may be
@@ -26,7 +26,7 @@ pub(super) async fn record_peer_level(
 ) -> Result<(), Error> {
     let Some(peer) = &pair.peer else { return Ok(()) };
     let cluster = peer.cluster;
-    let read = service.query(move |view| pair::entry_row(view, pair::level_9_row(cluster)).map_err(fault));
+    let read = service.query(move |view| Ok(pair::entry_row(view, pair::level_9_row(cluster))?));
     let mut row = read.await?;
     if row.revision > 0 {
         return Ok(());

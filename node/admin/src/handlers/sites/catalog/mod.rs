@@ -17,7 +17,6 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_admin::port::Error;
 use bytes::Bytes;
 use exchange::{CLASH, DIFFERS, call, identity, is_empty, was_replica};
 use export::{Catalog, Item, Subject, key_ids};
@@ -34,7 +33,8 @@ use tokio::time::{Duration, Instant};
 pub(super) use self::preview::preview;
 pub(super) use self::rejoining::{forget, rejoin, until_rejoined};
 use super::channel::{Channel, cipher, decode, secret_of};
-use crate::base::service::{AdminService, CatalogSync, fault, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, CatalogSync, require};
 use crate::handlers::users::validate::ensure;
 
 /// Equal catalogs are compared this often even without a new revision, because a restore can reuse one.
@@ -237,7 +237,7 @@ pub(super) async fn check_offer(
     let cipher = cipher(&secret_of(&service.agreement.secret, key)?)?;
     let (catalog, items) = survey(service).await?;
     let offer = decode::<Index>(offer)?;
-    let recognized = rejoining::recognized(&catalog, &items, &offer).map_err(fault)?;
+    let recognized = rejoining::recognized(&catalog, &items, &offer)?;
     let offered = by_name(offer);
     let ids = BTreeSet::from_iter(offered.values().flat_map(|other| &other.keys));
     let is_offered = |bucket: &String| bucket == "*" || offered.contains_key(&format!("bucket/{bucket}"));
@@ -257,9 +257,9 @@ pub(super) async fn check_offer(
             }
         } else if let (Subject::Bucket(name), Some(bucket)) = (&item.subject, item.bucket) {
             let is_declared = catalog.settings.buckets.iter().any(|own| own.name == *name);
-            let may_follow = is_declared && is_empty(&catalog, bucket).map_err(fault)?
-                || convert && replication::is_standby(&catalog.view, bucket).map_err(fault)?
-                || convert && was_replica(&catalog, bucket).map_err(fault)?;
+            let may_follow = is_declared && is_empty(&catalog, bucket)?
+                || convert && replication::is_standby(&catalog.view, bucket)?
+                || convert && was_replica(&catalog, bucket)?;
             let is_accepted = !item.is_local || item.row.is_local || may_follow && other.is_some();
             if !is_accepted {
                 let why = "it is the standby's own; delete it, or invite with --convert if it is or was a replica of the primary's";
@@ -283,7 +283,7 @@ pub(super) async fn check_offer(
         }
     }
     for name in offered.keys() {
-        let own = catalog.item(name.clone()).map_err(fault)?;
+        let own = catalog.item(name.clone())?;
         if own.is_some_and(|own| own.entry.is_none() && own.baseline.digest.is_some()) {
             gainers.push(format!(
                 "possibly through {name}, whose deletion since `unpair` is undone"
@@ -335,8 +335,8 @@ async fn disputed(site: Site<'_>, channel: &Channel, keeps_primary: bool) -> Res
 async fn revision(service: &AdminService) -> Result<u64, Error> {
     let sum = service.query(|view| {
         // Marks change no revision. None is ever deleted, so their number serves as one.
-        let marks = secrets::marks(view).map_err(fault)?.len() as u64;
-        Ok(pair::catalog_revision(view).map_err(fault)? + marks)
+        let marks = secrets::marks(view)?.len() as u64;
+        Ok(pair::catalog_revision(view)? + marks)
     });
     sum.await
 }
@@ -345,7 +345,7 @@ async fn survey(service: &AdminService) -> Result<(Box<Catalog>, Vec<Item>), Err
     let agreement = service.agreement.clone();
     let survey = service.query(move |view| {
         let catalog = Catalog::read(view, &agreement)?;
-        let items = catalog.items().map_err(fault)?;
+        let items = catalog.items()?;
         Ok((catalog, items))
     });
     survey.await

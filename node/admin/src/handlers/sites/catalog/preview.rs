@@ -1,6 +1,5 @@
 //! Lists what `resolve --catalog` would take from each site. It changes nothing.
 
-use api_admin::port::Error;
 use api_s3::documents::Policy;
 use node_identity::narrowing::{dropped_rights, is_deny};
 use raft_machine::teams;
@@ -17,7 +16,8 @@ use super::export::{Catalog, Item, Subject, keys};
 use super::narrow::narrower;
 use super::store::Site;
 use super::{disputed, problem};
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 pub(crate) async fn preview(
     service: &AdminService,
@@ -60,10 +60,10 @@ fn describe(catalog: &Catalog, item: &Item, mut chosen: Put) -> Result<Vec<Strin
         }
     }
     let theirs = chosen.entry.as_ref();
-    let result = if may_copy(catalog, item, &chosen).map_err(fault)? {
+    let result = if may_copy(catalog, item, &chosen)? {
         theirs.cloned()
     } else {
-        let mut all = teams::all(&catalog.view).map_err(fault)?;
+        let mut all = teams::all(&catalog.view)?;
         all.extend(match (&item.subject, theirs) {
             (Subject::User(name), Some(Entry::User(user))) => Some((
                 EntityKind::User.key(name.as_str()),

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use api_admin::port::Error;
 use bytes::Bytes;
 use raft_machine::{Fault, pair};
 use raft_types::current::{Batch, Command, Mirror};
@@ -19,7 +18,8 @@ use super::export::{Catalog, Item};
 use super::store::execute;
 use super::{baseline, by_name, problem, refuse_any, survey};
 use crate::LOOK_EVERY;
-use crate::base::service::{AdminService, fault};
+use crate::base::error::Error;
+use crate::base::service::AdminService;
 
 /// The stamps of each entry in an offer. A primary makes none while it cannot reach its standby.
 const OFFERED_STAMPS: usize = 8;
@@ -40,7 +40,7 @@ pub(crate) async fn forget(service: &AdminService) -> Result<(), Error> {
         }
     }
     let prefix = baseline::row_name("");
-    for (key, _) in service.query(|view| pair::mirrored(view).map_err(fault)).await? {
+    for (key, _) in service.query(|view| Ok(pair::mirrored(view)?)).await? {
         if !key.name.starts_with(&prefix) {
             names.push(key.name);
         }
@@ -97,7 +97,7 @@ pub(super) fn recognized(
 pub(crate) async fn rejoin(service: &AdminService, pair: &PairRecord, offer: Bytes) -> Result<(), Error> {
     let (catalog, mut items) = survey(service).await?;
     let offer = decode::<Index>(offer)?;
-    let names = recognized(&catalog, &items, &offer).map_err(fault)?;
+    let names = recognized(&catalog, &items, &offer)?;
     let offered = by_name(offer);
     items.retain(|item| names.contains(&item.name));
     for chunk in items.chunks(ROWS_PER_COMMAND) {

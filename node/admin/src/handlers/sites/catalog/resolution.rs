@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use api_admin::port::Error;
 use api_s3::documents::Policy;
 use node_identity::narrowing::is_deny;
 use raft_machine::teams;
@@ -13,6 +12,7 @@ use super::super::channel::{Channel, internal};
 use super::exchange::call;
 use super::export::Subject;
 use super::store::Site;
+use crate::base::error::Error;
 
 /// An entry needs up to three rounds to narrow and one to be copied. The others absorb concurrent changes.
 const ROUNDS: usize = 6;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use api_admin::port::Error;
 use api_s3::documents::BucketDocuments;
 use api_s3::documents::notification::NotificationRules;
 use api_s3::documents::website::Website;
@@ -28,8 +27,8 @@ use serde_json::Value as Json;
 use super::super::channel::{internal, secret_of};
 use super::export::{Catalog, Item, Subject};
 use super::levels::bucket_needs_level_9;
-use crate::base::error::HandlerError;
-use crate::base::service::{AdminService, fault, no_outcome, require};
+use crate::base::error::Error;
+use crate::base::service::{AdminService, require};
 use crate::handlers::users::validate::ensure;
 
 /// This site. Its commands are rejected once `pair` is outdated.
@@ -45,7 +44,7 @@ pub(super) fn invalid(error: impl std::fmt::Display) -> Error {
 
 pub(super) async fn execute(service: &AdminService, mirror: Mirror) -> Result<Outcome, Error> {
     let outcome = Box::pin(service.metadata.execute(Command::Mirror(Box::new(mirror)))).await;
-    match outcome.map_err(|error| no_outcome(&error))? {
+    match outcome? {
         Outcome::Rejected(Rejection::Changed) => {
             let why = "it has just changed, or conflicts with the site's settings or host names";
             Err(Error::Changed(why.to_owned()))
@@ -121,17 +120,17 @@ impl Site<'_> {
         key: &EntityKey,
         new: Option<&EntityRecord>,
     ) -> Result<Vec<Command>, Error> {
-        if catalog.entity(key).map_err(fault)?.as_ref() == new {
+        if catalog.entity(key)?.as_ref() == new {
             return Ok(Vec::new());
         }
         if let Some(new) = new {
             let mut entities = self.service.entities().await?;
-            entities.put(key, new).map_err(HandlerError::into_released)?;
+            entities.put(key, new)?;
         }
         Ok(vec![Command::PutEntity(Box::new(PutEntity {
             kind: key.kind,
             name: key.name.clone(),
-            table_revision: teams::revision(&catalog.view).map_err(fault)?,
+            table_revision: teams::revision(&catalog.view)?,
             entity: new.cloned(),
         }))])
     }
@@ -163,7 +162,7 @@ impl Site<'_> {
             .edited(|all| all["oidc"]["roles"] = roles)
             .map_err(invalid)?;
         self.service.agreement.validate(&new).map_err(invalid)?;
-        let seen = queries::settings(&catalog.view).map_err(fault)?;
+        let seen = queries::settings(&catalog.view)?;
         let seen = seen.ok_or_else(|| internal("the cluster has no settings"))?;
         Box::pin(self.service.commit_settings(&seen, &new))
             .await
@@ -197,7 +196,7 @@ impl Site<'_> {
         }
         let reserved = &self.service.agreement.rules.reserved_buckets;
         ensure(!reserved.contains(&name.to_string()), "its name is reserved")?;
-        let bucket = match queries::bucket_by_name(&self.service.metadata.local(), &name).map_err(fault)? {
+        let bucket = match queries::bucket_by_name(&self.service.metadata.local(), &name)? {
             Some((bucket, _)) if item.bucket == Some(bucket) && !item.is_local => return Ok(bucket),
             Some((bucket, _)) if item.bucket == Some(bucket) || item.row.ticket.is_some() => bucket,
             _ => {
@@ -220,11 +219,9 @@ impl Site<'_> {
         bucket: BucketId,
         new: &BucketEntry,
     ) -> Result<Vec<Command>, Error> {
-        let found = self
-            .service
-            .query(move |view| queries::bucket(view, bucket).map_err(fault));
+        let found = self.service.query(move |view| Ok(queries::bucket(view, bucket)?));
         let record = found.await?.ok_or_else(|| invalid("it was just deleted"))?;
-        let old = catalog.bucket(bucket, record).map_err(fault)?;
+        let old = catalog.bucket(bucket, record)?;
         let mut commands = Vec::new();
         let rule = "versioning and Object Lock cannot be turned off; enable them at both sites";
         ensure(!is_reverted(&old, new), rule)?;
@@ -258,12 +255,12 @@ impl Site<'_> {
         }
         if configure.lock.is_some() || !configure.documents.is_empty() {
             let edit = Edit::Bucket(configure);
-            let seen = queries::replaced_revision(&catalog.view, &edit).map_err(fault)?;
+            let seen = queries::replaced_revision(&catalog.view, &edit)?;
             commands.push(Command::IfUnchanged(Box::new(IfUnchanged::new(seen, edit))));
         }
         for (host, is_added) in changes(&old.hosts, &new.hosts) {
-            let holder = queries::website_host(&catalog.view, host.clone()).map_err(fault)?;
-            let holder = queries::bucket(&catalog.view, holder.unwrap_or(bucket)).map_err(fault)?;
+            let holder = queries::website_host(&catalog.view, host.clone())?;
+            let holder = queries::bucket(&catalog.view, holder.unwrap_or(bucket))?;
             let assign = |bucket| {
                 let host = host.clone();
                 Command::AssignHost(Box::new(AssignHost { host, bucket }))
@@ -309,14 +306,12 @@ pub(super) fn managed_user(
 ) -> Result<Command, Error> {
     let is_reserved = [OPERATOR, SITE_USER].contains(&name.as_str());
     ensure(!is_reserved, "its name is reserved")?;
-    let old = queries::user(&catalog.view, name)
-        .map_err(fault)?
-        .unwrap_or_default();
+    let old = queries::user(&catalog.view, name)?.unwrap_or_default();
     if let Some(user) = &mut user {
         let is_new = |key: &AccessKeyRecord| old.keys.iter().all(|own| own.id != key.id);
         let mut others = BTreeMap::<PrincipalName, UserRecord>::new();
         if user.keys.iter().any(is_new) {
-            others.extend(queries::users(&catalog.view).map_err(fault)?);
+            others.extend(queries::users(&catalog.view)?);
             others.remove(name);
         }
         // The other site must not choose who administers this one.

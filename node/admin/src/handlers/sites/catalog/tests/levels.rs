@@ -4,7 +4,7 @@ use raft_types::document::PutDocument;
 use raft_types::teams::NamedText;
 
 use super::*;
-use crate::base::error::HandlerError;
+use crate::base::error::Error;
 
 const UNKNOWN_ACTION: &str =
     r#"{"Statement": {"Effect": "Allow", "Action": "s3:HeadBucket", "Resource": "*"}}"#;
@@ -12,7 +12,7 @@ const MINIO_RULE: &str = "<NotificationConfiguration><QueueConfiguration><Id>new
     <Queue>arn:minio:sqs::hook:webhook</Queue><Event>s3:ObjectCreated:*</Event>\
     <SendsMinioName>true</SendsMinioName></QueueConfiguration></NotificationConfiguration>";
 
-async fn allow_unknown_action(node: &Node, kind: EntityKind, name: &str) -> Result<(), HandlerError> {
+async fn allow_unknown_action(node: &Node, kind: EntityKind, name: &str) -> Result<(), Error> {
     let entity = EntityRecord {
         documents: vec![NamedText {
             name: "v1".to_owned(),
