@@ -1,6 +1,6 @@
 //! Access control lists: documents, canned ACLs and grant headers. A user's id is the user's name.
 
-use raft_types::records::{AclGrant, AclPermission, DocumentKind, Grantee};
+use raft_types::records::{AclGrant, AclPermission, BucketDocumentKind, Grantee};
 use serde::{Deserialize, Serialize};
 
 use super::{BucketDocuments, Invalid, invalid, xml};
@@ -178,7 +178,7 @@ pub fn acl_document(owner: &str, grants: &[AclGrant]) -> String {
 
 /// The response to GetBucketAcl.
 pub(crate) fn bucket_acl_document(owner: &str, documents: &BucketDocuments) -> String {
-    if documents.uses_acls() && documents.text(DocumentKind::Acl) == Some(EMPTY_ACL) {
+    if documents.uses_acls() && documents.text(BucketDocumentKind::Acl) == Some(EMPTY_ACL) {
         write_acl(owner, &[])
     } else {
         acl_document(owner, &documents.grants)

@@ -30,7 +30,7 @@ mod tests;
 pub mod website;
 mod xml;
 
-use raft_types::records::{AclGrant, BucketDocument, DocumentKind, MetadataPair};
+use raft_types::records::{AclGrant, BucketDocument, BucketDocumentKind, MetadataPair};
 
 pub use access::{Ownership, PublicAccessBlock};
 pub(crate) use acl::{EMPTY_ACL, bucket_acl_document, grantee_text};
@@ -118,14 +118,14 @@ impl BucketDocuments {
         let mut parsed = Self::default();
         for BucketDocument { kind, text } in stored.iter().filter(|document| !document.text.is_empty()) {
             match kind {
-                DocumentKind::Tagging => parsed.tags = parse_tags(text, MAX_BUCKET_TAGS)?,
-                DocumentKind::Cors => parsed.cors = Some(Cors::parse(text)?),
-                DocumentKind::Lifecycle => parsed.lifecycle = Some(Lifecycle::parse(text)?),
-                DocumentKind::Policy => parsed.policy = Some(Policy::parse(text, bucket)?),
-                DocumentKind::PublicAccessBlock => parsed.block = PublicAccessBlock::parse(text)?,
-                DocumentKind::Ownership => parsed.ownership = Some(Ownership::parse(text)?),
-                DocumentKind::Acl => parsed.grants = parse_acl(text)?,
-                DocumentKind::Encryption => parsed.encryption = EncryptionRule::parse(text)?,
+                BucketDocumentKind::Tagging => parsed.tags = parse_tags(text, MAX_BUCKET_TAGS)?,
+                BucketDocumentKind::Cors => parsed.cors = Some(Cors::parse(text)?),
+                BucketDocumentKind::Lifecycle => parsed.lifecycle = Some(Lifecycle::parse(text)?),
+                BucketDocumentKind::Policy => parsed.policy = Some(Policy::parse(text, bucket)?),
+                BucketDocumentKind::PublicAccessBlock => parsed.block = PublicAccessBlock::parse(text)?,
+                BucketDocumentKind::Ownership => parsed.ownership = Some(Ownership::parse(text)?),
+                BucketDocumentKind::Acl => parsed.grants = parse_acl(text)?,
+                BucketDocumentKind::Encryption => parsed.encryption = EncryptionRule::parse(text)?,
             }
         }
         Ok(Self { stored, ..parsed })

@@ -1,5 +1,5 @@
 use proptest::prelude::*;
-use raft_types::records::{BucketDocument, DocumentKind, MetadataPair};
+use raft_types::records::{BucketDocument, BucketDocumentKind, MetadataPair};
 
 use super::*;
 use crate::port::RequestContext;
@@ -325,7 +325,7 @@ proptest! {
     #[test]
     fn tags_keep_their_text(name in "[ -~é]{1,20}", value in "[ -~é]{0,20}") {
         let tags = vec![MetadataPair { name, value }];
-        let stored = vec![BucketDocument { kind: DocumentKind::Tagging, text: tags_document(&tags) }];
+        let stored = vec![BucketDocument { kind: BucketDocumentKind::Tagging, text: tags_document(&tags) }];
         prop_assert_eq!(BucketDocuments::parse("b", stored).unwrap().tags, tags);
     }
 }

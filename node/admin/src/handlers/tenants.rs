@@ -16,7 +16,9 @@ use raft_machine::queries;
 use raft_types::commands::{BucketTarget, ConfigureBucket, Edit, SetBucketOwner};
 use raft_types::current::{Command, Feature};
 use raft_types::document::KINDS;
-use raft_types::records::{BucketDocument, BucketRecord, DocumentKind, FormerNameRecord, Grantee, NameKind};
+use raft_types::records::{
+    BucketDocument, BucketDocumentKind, BucketRecord, FormerNameRecord, Grantee, NameKind,
+};
 use raft_types::{BucketId, BucketName, PrincipalName};
 use tonic::{Request, Response, Status};
 
@@ -91,7 +93,7 @@ impl Tenants for Administrator {
         let command = ConfigureBucket {
             bucket: BucketTarget::Existing(id),
             documents: vec![BucketDocument {
-                kind: DocumentKind::PublicAccessBlock,
+                kind: BucketDocumentKind::PublicAccessBlock,
                 text,
             }],
             lock: None,
@@ -204,7 +206,7 @@ impl AdminService {
             grant.grantee = Grantee::Owner;
         }
         let document = BucketDocument {
-            kind: DocumentKind::Acl,
+            kind: BucketDocumentKind::Acl,
             text: acl_document(owner.as_str(), &grants),
         };
         self.configure_bucket(seen, id, Some(document), None).await

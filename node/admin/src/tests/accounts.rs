@@ -10,7 +10,7 @@ use node_storage::testing::{Options, World};
 use raft_machine::queries;
 use raft_types::commands::CreateBucket;
 use raft_types::current::Command;
-use raft_types::records::{BucketRecord, DocumentKind, Versioning};
+use raft_types::records::{BucketDocumentKind, BucketRecord, Versioning};
 use raft_types::{BucketName, PrincipalName};
 
 use super::{admin_service, file};
@@ -120,7 +120,7 @@ async fn confirmed_policy_keeps_imported_rights() {
     assert!(documents.is_public());
     assert!(
         documents
-            .text(DocumentKind::Policy)
+            .text(BucketDocumentKind::Policy)
             .unwrap()
             .contains("imported-user:bob")
     );

@@ -7,7 +7,7 @@ use api_admin::proto::{AccessDecision, ExplainAccessRequest, ListAccessRequest};
 use node_identity::grants::Grants;
 use node_storage::testing::{Options, World, bytes};
 use raft_machine::queries;
-use raft_types::records::{BucketDocument, DocumentKind};
+use raft_types::records::{BucketDocument, BucketDocumentKind};
 use raft_types::secrets::{ChangeSecrets, Credential, Revoke};
 use tonic::{Request, Status};
 
@@ -42,7 +42,7 @@ async fn start() -> (World, Administrator) {
     let found = queries::bucket_by_name(&world.metadata.local(), &"bucket".parse().unwrap());
     let (bucket, _) = found.unwrap().unwrap();
     let policy = BucketDocument {
-        kind: DocumentKind::Policy,
+        kind: BucketDocumentKind::Policy,
         text: POLICY.to_owned(),
     };
     service

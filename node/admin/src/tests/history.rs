@@ -13,7 +13,7 @@ use raft_types::commands::{BucketTarget, ConfigureBucket};
 use raft_types::current::{Command, Outcome};
 use raft_types::document::PutDocument;
 use raft_types::named_key::KeyName;
-use raft_types::records::{BucketDocument, DocumentKind};
+use raft_types::records::{BucketDocument, BucketDocumentKind};
 use raft_types::replication::ReplicationChange;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -401,7 +401,7 @@ async fn restore_refuses_a_bucket_opened_since_the_plan() {
     let (world, admin) = with_objects(&["a"]).await;
     let planned = plan_after_deletion(&world, &admin).await;
     let acl = BucketDocument {
-        kind: DocumentKind::Acl,
+        kind: BucketDocumentKind::Acl,
         text: acl_document("owner", &canned_acl("public-read").unwrap()),
     };
     let command = Command::ConfigureBucket(Box::new(ConfigureBucket {

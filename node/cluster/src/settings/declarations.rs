@@ -8,7 +8,7 @@ use raft::View;
 use raft_machine::{Fault, queries};
 use raft_types::commands::{DeclaredBucket, ProposeDeclarations, ProposeSettings};
 use raft_types::current::{Command, Feature};
-use raft_types::records::{BucketDocument, DocumentKind, Versioning};
+use raft_types::records::{BucketDocument, BucketDocumentKind, Versioning};
 
 use super::agreement::{Agreement, SettingsError};
 use super::role_stamps;
@@ -66,7 +66,7 @@ fn has_declared_policy(view: &View, bucket: &DeclaredBucket) -> Result<bool, Fau
     let stored = queries::bucket_documents(view, id)?;
     Ok(stored
         .iter()
-        .any(|document| document.kind == DocumentKind::Policy && bucket.documents.contains(document)))
+        .any(|document| document.kind == BucketDocumentKind::Policy && bucket.documents.contains(document)))
 }
 
 /// Without `users`, the policy is not checked.
@@ -74,7 +74,7 @@ fn conflict(view: &View, bucket: &DeclaredBucket, users: Option<&Grants>) -> Res
     let policy = bucket
         .documents
         .iter()
-        .find(|document| users.is_some() && document.kind == DocumentKind::Policy)
+        .find(|document| users.is_some() && document.kind == BucketDocumentKind::Policy)
         .and_then(|document| Policy::parse(&document.text, bucket.name.as_str()).ok());
     if policy.as_ref().is_some_and(Policy::needs_level_9)
         && !raft_machine::pair::accepts_level_9(view)?
@@ -109,7 +109,7 @@ fn check_policy(bucket: &DeclaredBucket, stored: Vec<BucketDocument>, users: &Gr
     let declared = bucket
         .documents
         .iter()
-        .find(|document| document.kind == DocumentKind::Policy);
+        .find(|document| document.kind == BucketDocumentKind::Policy);
     let Some(document) = declared.filter(|document| !stored.contains(document)) else {
         return Ok(());
     };

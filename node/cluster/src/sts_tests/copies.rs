@@ -2,8 +2,8 @@
 
 use raft_machine::queries;
 use raft_types::commands::{BucketTarget, ConfigureBucket};
-use raft_types::current::{Command, DocumentKind, Outcome};
-use raft_types::records::BucketDocument;
+use raft_types::current::{Command, Outcome};
+use raft_types::records::{BucketDocument, BucketDocumentKind};
 
 use super::*;
 
@@ -21,7 +21,7 @@ async fn a_sessions_copy_reveals_no_tags_to_its_parent() {
     let command = Command::ConfigureBucket(Box::new(ConfigureBucket {
         bucket: BucketTarget::Existing(found.unwrap().unwrap().0),
         documents: vec![BucketDocument {
-            kind: DocumentKind::Policy.released().unwrap(),
+            kind: BucketDocumentKind::Policy,
             text: json!({"Statement": deny}).to_string(),
         }],
         lock: None,

@@ -6,7 +6,7 @@ use api_s3::documents::{
 use raft_types::BucketName;
 use raft_types::commands::DeclaredBucket;
 use raft_types::limits::{DECLARED_BUCKETS, DECLARED_SIZE};
-use raft_types::records::{BucketDocument, DocumentKind};
+use raft_types::records::{BucketDocument, BucketDocumentKind};
 
 use super::Diagnostics;
 use crate::schema::RootKeys;
@@ -50,10 +50,15 @@ fn bucket(root: &RootKeys, keys: &Entry<BucketKeys>, findings: &mut Diagnostics)
     let lifecycle = rules(&keys.lifecycle, expiry_rule, lifecycle_document, findings);
     let mut documents = Vec::new();
     for (kind, text, path, limit) in [
-        (DocumentKind::Policy, policy, keys.policy.path(), MAX_POLICY_BYTES),
-        (DocumentKind::Cors, cors, keys.cors.path(), MAX_CORS_BYTES),
         (
-            DocumentKind::Lifecycle,
+            BucketDocumentKind::Policy,
+            policy,
+            keys.policy.path(),
+            MAX_POLICY_BYTES,
+        ),
+        (BucketDocumentKind::Cors, cors, keys.cors.path(), MAX_CORS_BYTES),
+        (
+            BucketDocumentKind::Lifecycle,
             lifecycle,
             keys.lifecycle.path(),
             MAX_LIFECYCLE_BYTES,

@@ -2,13 +2,13 @@
 
 use api_s3::documents::{MAX_CORS_BYTES, MAX_LIFECYCLE_BYTES, MAX_POLICY_BYTES, Permission};
 use api_s3::port::{BucketChange, BucketName, BucketSettings, Operation, Resource};
-use raft_types::records::{BucketDocument, DocumentKind};
+use raft_types::records::{BucketDocument, BucketDocumentKind};
 
 use crate::context::ConsoleContext;
 use crate::problem::Problem;
 
 pub(super) struct Document {
-    pub(super) kind: DocumentKind,
+    pub(super) kind: BucketDocumentKind,
     get: Permission,
     pub(super) put: Call,
     delete: Call,
@@ -28,7 +28,7 @@ const fn call(operation: Operation, permission: Permission) -> Call {
 }
 
 pub(super) const POLICY: Document = Document {
-    kind: DocumentKind::Policy,
+    kind: BucketDocumentKind::Policy,
     get: Permission::GetBucketPolicy,
     put: call(Operation::PutBucketPolicy, Permission::PutBucketPolicy),
     delete: call(Operation::DeleteBucketPolicy, Permission::DeleteBucketPolicy),
@@ -36,7 +36,7 @@ pub(super) const POLICY: Document = Document {
 };
 
 pub(super) const LIFECYCLE: Document = Document {
-    kind: DocumentKind::Lifecycle,
+    kind: BucketDocumentKind::Lifecycle,
     get: Permission::GetLifecycleConfiguration,
     put: call(
         Operation::PutBucketLifecycleConfiguration,
@@ -50,7 +50,7 @@ pub(super) const LIFECYCLE: Document = Document {
 };
 
 pub(super) const CORS: Document = Document {
-    kind: DocumentKind::Cors,
+    kind: BucketDocumentKind::Cors,
     get: Permission::GetBucketCORS,
     put: call(Operation::PutBucketCors, Permission::PutBucketCORS),
     delete: call(Operation::DeleteBucketCors, Permission::PutBucketCORS),
@@ -58,7 +58,7 @@ pub(super) const CORS: Document = Document {
 };
 
 pub(super) const TAGS: Document = Document {
-    kind: DocumentKind::Tagging,
+    kind: BucketDocumentKind::Tagging,
     get: Permission::GetBucketTagging,
     put: call(Operation::PutBucketTagging, Permission::PutBucketTagging),
     delete: call(Operation::DeleteBucketTagging, Permission::PutBucketTagging),
@@ -66,7 +66,7 @@ pub(super) const TAGS: Document = Document {
 };
 
 pub(super) const BLOCK: Document = Document {
-    kind: DocumentKind::PublicAccessBlock,
+    kind: BucketDocumentKind::PublicAccessBlock,
     get: Permission::GetBucketPublicAccessBlock,
     put: call(
         Operation::PutPublicAccessBlock,

@@ -14,7 +14,7 @@ use raft::{ExecuteError, View};
 use raft_machine::{Fault, ReadTables, history, named_keys, queries};
 use raft_types::commands::PutFormerName;
 use raft_types::current::{Command, Feature, Outcome};
-use raft_types::records::{BucketRecord, DocumentKind, FormerNameRecord, Grantee, NameKind};
+use raft_types::records::{BucketDocumentKind, BucketRecord, FormerNameRecord, Grantee, NameKind};
 use raft_types::{BucketId, BucketName};
 
 use super::{Grants, Teams, includes};
@@ -43,7 +43,12 @@ pub fn access_documents(
     bucket: &BucketRecord,
 ) -> Result<BucketDocuments, Fault> {
     let mut stored = queries::bucket_documents(tables, id)?;
-    stored.retain(|document| matches!(document.kind, DocumentKind::Policy | DocumentKind::Acl));
+    stored.retain(|document| {
+        matches!(
+            document.kind,
+            BucketDocumentKind::Policy | BucketDocumentKind::Acl
+        )
+    });
     Ok(BucketDocuments::parse(bucket.name.as_str(), stored).unwrap_or_default())
 }
 

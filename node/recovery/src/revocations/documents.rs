@@ -17,12 +17,11 @@ use crate::rebuild::RebuildError;
 
 /// The text of a document, from the table that holds its kind.
 pub(crate) fn text(view: &View, bucket: BucketId, kind: DocumentKind) -> Result<Option<String>, Fault> {
-    // The kinds of release 0.3.0 share one row per bucket. Each later kind has a row of its own.
-    let Some(released) = kind.released() else {
+    let Some(shared) = kind.in_bucket_documents() else {
         return Ok(queries::document(view, bucket, kind)?.map(|row| row.text));
     };
     let documents = queries::bucket_documents(view, bucket)?;
-    let found = documents.into_iter().find(|document| document.kind == released);
+    let found = documents.into_iter().find(|document| document.kind == shared);
     Ok(found.map(|document| document.text))
 }
 
@@ -186,7 +185,7 @@ impl StateComparison<'_> {
         let mut documents = queries::bucket_documents(&view, bucket)?;
         documents.retain(|document| !is_of_kind(document));
         documents.extend(
-            kind.released()
+            kind.in_bucket_documents()
                 .zip(kept)
                 .map(|(kind, text)| BucketDocument { kind, text }),
         );

@@ -14,7 +14,7 @@ use raft_machine::apply::Revocation;
 use raft_machine::{Fault, queries};
 use raft_types::current::{Feature, Table};
 use raft_types::keys::FormerNameKey;
-use raft_types::records::{DocumentKind, FormerNameRecord, NameKind, SettingsRecord};
+use raft_types::records::{BucketDocumentKind, FormerNameRecord, NameKind, SettingsRecord};
 use serde_json::{Value as Json, json};
 
 use super::common_settings;
@@ -126,7 +126,7 @@ impl StateComparison<'_> {
                 });
             declared
                 .kinds
-                .retain(|kind| *kind != DocumentKind::Policy || (later.contains(kind) && !is_dropped));
+                .retain(|kind| *kind != BucketDocumentKind::Policy || (later.contains(kind) && !is_dropped));
         }
         self.revoke(Revocation::Settings(row))?;
         Ok(true)

@@ -3,7 +3,7 @@
 use raft_types::commands::{BucketTarget, ChangeObject, ConfigureBucket, ObjectChange};
 use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{BucketDocumentsKey, BucketKey, CurrentKey, Table, VersionKey};
-use raft_types::records::{Content, DocumentKind, VersionEntry, Versioning};
+use raft_types::records::{BucketDocumentKind, Content, VersionEntry, Versioning};
 use raft_types::{Record, limits};
 
 use super::changes::ChangeKind;
@@ -21,7 +21,7 @@ pub(super) fn configure_bucket<T: ReadTables>(
     if command
         .documents
         .iter()
-        .any(|document| document.kind == DocumentKind::Encryption)
+        .any(|document| document.kind == BucketDocumentKind::Encryption)
     {
         context.require(Feature::EncryptionRules)?;
     }

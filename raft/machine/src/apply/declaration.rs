@@ -7,7 +7,7 @@ use raft_types::commands::{
 };
 use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{BucketKey, SettingsKey};
-use raft_types::records::{BucketDocument, Declaration, DocumentKind};
+use raft_types::records::{BucketDocument, BucketDocumentKind, Declaration};
 use raft_types::{BucketId, limits};
 
 use super::context::Context;
@@ -18,7 +18,7 @@ use crate::port::ReadTables;
 use crate::queries;
 
 /// New texts by kind. An empty text deletes the document.
-type Texts = BTreeMap<DocumentKind, String>;
+type Texts = BTreeMap<BucketDocumentKind, String>;
 
 pub(super) fn propose<T: ReadTables>(
     context: &mut Context<'_, '_, T>,

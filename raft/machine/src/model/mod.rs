@@ -82,8 +82,8 @@ use raft_types::current::{self, Envelope, Feature, Numbered, Outcome, Proposal, 
 use raft_types::keys::Table;
 use raft_types::named_key::{KeyName, NamedKeyRecord};
 use raft_types::records::{
-    BackendRecord, BackupsRecord, BucketRecord, ClassSet, CompletionRecord, Content, CountersRecord,
-    DeathCause, DocumentKind, EpochRecord, EventsRecord, FindingKind, FindingRecord, Identity,
+    BackendRecord, BackupsRecord, BucketDocumentKind, BucketRecord, ClassSet, CompletionRecord, Content,
+    CountersRecord, DeathCause, EpochRecord, EventsRecord, FindingKind, FindingRecord, Identity,
     IncarnationRecord, IncidentKind, JobRecord, KeyRecord, KeyringRecord, MasterKeyRecord, NodeRecord,
     Original, PartRecord, PersonRecord, RebuildRecord, ReleaseRecord, ReservationRecord, SettingsRecord,
     SkippedRecord, TokenRecord, TransferRecord, UploadRecord, VersionEntry,
@@ -132,7 +132,7 @@ pub struct Model {
     keyring: Option<KeyringRecord>,
     master_keys: Vec<MasterKeyRecord>,
     named_keys: BTreeMap<KeyName, NamedKeyRecord>,
-    documents: BTreeMap<(BucketId, DocumentKind), String>,
+    documents: BTreeMap<(BucketId, BucketDocumentKind), String>,
     /// The kinds that `PutDocument` has stored.
     rules: BTreeMap<BucketId, BTreeSet<current::DocumentKind>>,
     lock_clock: Option<MillisUtc>,

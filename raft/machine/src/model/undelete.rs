@@ -4,7 +4,7 @@ use raft_types::current::{DeleteResult, Deletions, Feature, Outcome, Rejection};
 use raft_types::history::{MAX_RESTORED_BLOBS, MAX_TARGETS, RestoreTarget, VersionTarget};
 use raft_types::keys::Table;
 use raft_types::records::{
-    BucketDocument, Content, DocumentKind, Event, EventKind, ObjectRecord, VersionEntry, VersionName,
+    BucketDocument, BucketDocumentKind, Content, Event, EventKind, ObjectRecord, VersionEntry, VersionName,
     Versioning,
 };
 use raft_types::{BucketId, BucketName, Gone, Released};
@@ -176,7 +176,7 @@ impl Model {
         self.buckets.insert(bucket, record);
         if old_name != *name {
             let no_policy = BucketDocument {
-                kind: DocumentKind::Policy,
+                kind: BucketDocumentKind::Policy,
                 text: String::new(),
             };
             self.put_documents(bucket, &[no_policy])?;

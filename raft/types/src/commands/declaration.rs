@@ -60,7 +60,7 @@ impl DeclaredBucket {
 mod tests {
     use super::*;
     use crate::commands::SettingsProposal;
-    use crate::records::DocumentKind;
+    use crate::records::BucketDocumentKind;
     use crate::{Command, NodeId, Record};
 
     #[test]
@@ -72,7 +72,7 @@ mod tests {
             proposal: SettingsProposal::Offer,
         };
         let policy = BucketDocument {
-            kind: DocumentKind::Policy,
+            kind: BucketDocumentKind::Policy,
             text: "p".to_owned(),
         };
         let bucket = DeclaredBucket::new(

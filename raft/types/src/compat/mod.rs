@@ -14,7 +14,6 @@ pub use crate::commands::command::released::Command;
 use crate::key_part::{KeyError, KeyPart, KeyReader};
 pub use crate::keys::table::released::Table;
 pub use crate::outcome::released::Outcome;
-pub use crate::records::document_kind::released::DocumentKind;
 pub use crate::rejection::released::Rejection;
 use crate::{BlobAttempt, current};
 

@@ -1,6 +1,6 @@
 //! Tags, ACLs and Object Lock, of objects and of buckets.
 
-use super::DocumentKind;
+use super::BucketDocumentKind;
 use crate::codec::{choice, numbered, record};
 use crate::records::MetadataPair;
 use crate::time::MillisUtc;
@@ -167,7 +167,7 @@ record! {
     /// A document in the form of the S3 API. The proposer has validated it; the state machine does not read it.
     pub struct BucketDocument {
         /// Which one.
-        1 => kind: DocumentKind,
+        1 => kind: BucketDocumentKind,
         /// XML or JSON. In a command, an empty text deletes the document.
         2 => text: String,
     }

@@ -2,7 +2,7 @@ use super::ClassCount;
 use crate::codec::{numbered, record};
 use crate::ids::{BucketId, KeyVersion};
 use crate::names::{BucketName, PrincipalName};
-use crate::records::{BucketLock, DocumentKind};
+use crate::records::{BucketDocumentKind, BucketLock};
 use crate::time::MillisUtc;
 
 numbered! {
@@ -77,7 +77,7 @@ record! {
         /// Its versioning, if that is declared.
         2 => versioning: Option<Versioning>,
         /// The declared documents. Their texts are stored with the bucket's other documents.
-        3 => kinds: Vec<DocumentKind>,
+        3 => kinds: Vec<BucketDocumentKind>,
     }
 }
 

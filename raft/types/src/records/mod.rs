@@ -38,6 +38,7 @@ pub use class::{ClassCount, ClassSet, RelabelRecord, StorageClass};
 pub use cluster::{
     BackupMark, BackupsRecord, ClockRecord, CountersRecord, Identity, IncarnationRecord, RevisionRecord,
 };
+pub use document_kind::BucketDocumentKind;
 pub use encryption::{KeyRecord, KeyState, KeyringRecord, MasterKeyRecord, MasterKeysRecord};
 pub use event::{Event, EventCursor, EventKind, EventQueueRecord, EventsRecord};
 pub use incident::{IncidentKind, IncidentRecord};
@@ -65,5 +66,3 @@ pub use usage::{Counts, GrantRecord, Limit, Resource, Subject, UsageRecord, Usag
 pub use user::{
     AccessKeyRecord, Action, AdminRole, FormerNameRecord, LogoutRecord, NameKind, PersonRecord, UserRecord,
 };
-
-pub use crate::compat::DocumentKind;

@@ -3,7 +3,7 @@
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use raft_types::records::{AclGrant, BucketDocument, DocumentKind};
+use raft_types::records::{AclGrant, BucketDocument, BucketDocumentKind};
 
 use super::{Call, rules};
 use crate::documents::{
@@ -41,7 +41,7 @@ pub(super) async fn get<G: ObjectGateway>(
     operation: Operation,
     call: Call<'_, G>,
 ) -> Result<Reply<G::ReadBody>, S3Error> {
-    use {DocumentKind as Kind, ErrorCode as Code, Operation as Op, Permission as May};
+    use {BucketDocumentKind as Kind, ErrorCode as Code, Operation as Op, Permission as May};
     enum Source {
         Stored(Kind, Code),
         Constant(&'static str, &'static str),
@@ -142,7 +142,7 @@ pub(super) async fn change<G: ObjectGateway>(
     call: Call<'_, G>,
     text: &str,
 ) -> Result<Reply<G::ReadBody>, S3Error> {
-    use {DocumentKind as Kind, Operation as Op, Permission as May};
+    use {BucketDocumentKind as Kind, Operation as Op, Permission as May};
     let put = |kind, text| BucketChange {
         document: Some(BucketDocument { kind, text }),
         ..BucketChange::default()
@@ -234,7 +234,7 @@ fn acl_change(headers: &Headers<'_>, text: &str) -> Result<BucketChange, S3Error
     let revokes_all = grants.is_empty() && !text.is_empty();
     Ok(BucketChange {
         document: revokes_all.then(|| BucketDocument {
-            kind: DocumentKind::Acl,
+            kind: BucketDocumentKind::Acl,
             text: documents::EMPTY_ACL.to_owned(),
         }),
         grants: Some(grants),

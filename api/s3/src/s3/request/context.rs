@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use md5::{Digest as _, Md5};
 use raft_types::Record as _;
 use raft_types::records::{
-    AclGrant, AclPermission, BucketDocument, BucketLock, DocumentKind, ObjectAttributes,
+    AclGrant, AclPermission, BucketDocument, BucketDocumentKind, BucketLock, ObjectAttributes,
 };
 use raft_types::replication::{REPLICA_HEADER, Replica};
 use zeroize::Zeroizing;
@@ -88,7 +88,7 @@ pub(crate) fn request_context(
                 .transpose()?;
             context.new_bucket = BucketChange {
                 document: ownership.map(|ownership| BucketDocument {
-                    kind: DocumentKind::Ownership,
+                    kind: BucketDocumentKind::Ownership,
                     text: ownership.document(),
                 }),
                 grants: acl_headers(headers)?,

@@ -10,7 +10,7 @@ use raft::View;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{BucketTarget, ConfigureBucket, CreateBucket, Edit, SetVersioning};
 use raft_types::current::{Command, Outcome, Rejection};
-use raft_types::records::{BucketDocument, BucketLock, DocumentKind, Versioning};
+use raft_types::records::{BucketDocument, BucketDocumentKind, BucketLock, Versioning};
 use raft_types::{BucketId, BucketName, PrincipalName};
 
 use super::bucket_policy::{BucketPolicy, PolicyReview};
@@ -257,7 +257,7 @@ impl Plan {
         plan.report.locks = locks_of_copies(target.lock.or(source.lock), is_copied).unwrap_or_default();
         plan.list_surplus(&target.documents, &source.documents);
         // The source's own block did not remove its policy, so the copy of that block does not refuse the policy either.
-        let block = target.documents.text(DocumentKind::PublicAccessBlock);
+        let block = target.documents.text(BucketDocumentKind::PublicAccessBlock);
         let has_copied_block = source
             .documents
             .iter()
@@ -265,7 +265,7 @@ impl Plan {
         let refuses_public =
             target.is_cluster_blocked || (target.documents.block.block_public_policy && !has_copied_block);
         for (name, document) in source.documents {
-            if document.kind == DocumentKind::Policy {
+            if document.kind == BucketDocumentKind::Policy {
                 let added =
                     plan.add_policy(&document.text, &target.documents, refuses_public, request, review);
                 plan.record(name, added);
@@ -284,12 +284,12 @@ impl Plan {
     /// Lists documents that grant access or delete objects here, but not at the source. It may have removed them.
     fn list_surplus(&mut self, here: &BucketDocuments, source: &[(&str, BucketDocument)]) {
         for (name, kind) in [
-            ("policy", DocumentKind::Policy),
-            ("lifecycle", DocumentKind::Lifecycle),
-            ("cors", DocumentKind::Cors),
+            ("policy", BucketDocumentKind::Policy),
+            ("lifecycle", BucketDocumentKind::Lifecycle),
+            ("cors", BucketDocumentKind::Cors),
         ] {
             let is_here = here.text(kind).is_some_and(|text| {
-                kind != DocumentKind::Policy || !BucketPolicy::parse(text).own().is_empty()
+                kind != BucketDocumentKind::Policy || !BucketPolicy::parse(text).own().is_empty()
             });
             let is_listed = self.report.left_out.iter().any(|why| why.starts_with(name));
             if is_here && !is_listed && source.iter().all(|(_, document)| document.kind != kind) {
@@ -319,7 +319,7 @@ impl Plan {
         request: &CopyBucketRequest,
         review: &PolicyReview,
     ) -> Result<(), String> {
-        let kind = DocumentKind::Policy;
+        let kind = BucketDocumentKind::Policy;
         let source = BucketPolicy::parse(text);
         let mut policy = BucketPolicy::parse(old.text(kind).unwrap_or_default());
         if policy.own() == source.own() {
@@ -352,7 +352,7 @@ impl Plan {
 
 /// Whether `document` is a public access block, and the bucket's own blocks at least as much.
 fn is_blocked_already(bucket: &str, here: &BucketDocuments, document: &BucketDocument) -> bool {
-    document.kind == DocumentKind::PublicAccessBlock
+    document.kind == BucketDocumentKind::PublicAccessBlock
         && BucketDocuments::parse(bucket, vec![document.clone()])
             .is_ok_and(|source| here.block.includes(source.block))
 }

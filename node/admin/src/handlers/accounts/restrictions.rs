@@ -8,15 +8,15 @@ use node_server::lifecycle::chain;
 use node_storage::objects::retried;
 use raft_machine::queries;
 use raft_types::BucketId;
-use raft_types::records::{BucketDocument, DocumentKind};
+use raft_types::records::{BucketDocument, BucketDocumentKind};
 
 use super::source::SourceBucket;
 use crate::base::error::Error;
 use crate::base::service::AdminService;
 
-const RESTRICTIONS: [(Document, DocumentKind); 2] = [
-    (Document::PublicAccessBlock, DocumentKind::PublicAccessBlock),
-    (Document::OwnershipControls, DocumentKind::Ownership),
+const RESTRICTIONS: [(Document, BucketDocumentKind); 2] = [
+    (Document::PublicAccessBlock, BucketDocumentKind::PublicAccessBlock),
+    (Document::OwnershipControls, BucketDocumentKind::Ownership),
 ];
 
 impl AdminService {
@@ -54,7 +54,9 @@ impl AdminService {
             counters.objects > 0 || counters.versions > 0 || here.is_public() || !here.grants.is_empty();
         let mut missing = Vec::new();
         for (setting, document) in source.documents {
-            if document.kind == DocumentKind::Ownership && parse(name, vec![document.clone()])?.uses_acls() {
+            if document.kind == BucketDocumentKind::Ownership
+                && parse(name, vec![document.clone()])?.uses_acls()
+            {
                 continue;
             }
             if is_in_use {

@@ -8,7 +8,7 @@ use api_s3::documents::{BucketDocuments, Lifecycle, PublicAccessBlock, parse_loc
 use node_backend::plain::{BucketDocument as Document, PlainStore};
 use node_server::lifecycle::chain;
 use node_storage::objects::{Stores, retried};
-use raft_types::records::{BucketDocument, BucketLock, DocumentKind, StorageClass, Versioning};
+use raft_types::records::{BucketDocument, BucketDocumentKind, BucketLock, StorageClass, Versioning};
 use raft_types::{BackendName, limits};
 
 use crate::base::error::Error;
@@ -53,11 +53,13 @@ impl SourceBucket {
                 self.lock = Some(parse_lock(text).map_err(|error| error.message)?);
             }
             Document::Lifecycle if !text.is_empty() => self.add_lifecycle(name, text)?,
-            Document::Cors => self.add_stored(name, DocumentKind::Cors, text)?,
-            Document::Tagging => self.add_stored(name, DocumentKind::Tagging, text)?,
-            Document::Policy => self.add_stored(name, DocumentKind::Policy, text)?,
-            Document::PublicAccessBlock => self.add_stored(name, DocumentKind::PublicAccessBlock, text)?,
-            Document::OwnershipControls => self.add_stored(name, DocumentKind::Ownership, text)?,
+            Document::Cors => self.add_stored(name, BucketDocumentKind::Cors, text)?,
+            Document::Tagging => self.add_stored(name, BucketDocumentKind::Tagging, text)?,
+            Document::Policy => self.add_stored(name, BucketDocumentKind::Policy, text)?,
+            Document::PublicAccessBlock => {
+                self.add_stored(name, BucketDocumentKind::PublicAccessBlock, text)?
+            }
+            Document::OwnershipControls => self.add_stored(name, BucketDocumentKind::Ownership, text)?,
             Document::Website if text.contains("<IndexDocument>") || text.contains("<RedirectAll") => {
                 return Err("it is not copied; put the website configuration again".to_owned());
             }
@@ -118,7 +120,7 @@ impl SourceBucket {
     fn add_lifecycle(&mut self, name: &'static str, text: &str) -> Result<(), String> {
         let (kept, dropped) = Lifecycle::limited_to(text, &self.classes).map_err(|error| error.message)?;
         if !kept.is_empty() {
-            self.add_stored(name, DocumentKind::Lifecycle, &kept)?;
+            self.add_stored(name, BucketDocumentKind::Lifecycle, &kept)?;
         }
         if !dropped.is_empty() {
             self.left_out.push(format!(
@@ -129,7 +131,7 @@ impl SourceBucket {
         Ok(())
     }
 
-    fn add_stored(&mut self, name: &'static str, kind: DocumentKind, text: &str) -> Result<(), String> {
+    fn add_stored(&mut self, name: &'static str, kind: BucketDocumentKind, text: &str) -> Result<(), String> {
         let mut document = BucketDocument {
             kind,
             text: text.to_owned(),
@@ -138,11 +140,11 @@ impl SourceBucket {
             BucketDocuments::parse(&self.name, vec![document.clone()]).map_err(|error| error.message)?;
         // Stores the canonical text, so that a repeated run finds the same one.
         match (kind, parsed.ownership) {
-            (DocumentKind::Tagging, _) => document.text = tags_document(&parsed.tags),
-            (DocumentKind::PublicAccessBlock, _) if parsed.block == PublicAccessBlock::default() => {
+            (BucketDocumentKind::Tagging, _) => document.text = tags_document(&parsed.tags),
+            (BucketDocumentKind::PublicAccessBlock, _) if parsed.block == PublicAccessBlock::default() => {
                 return Ok(());
             }
-            (DocumentKind::PublicAccessBlock, _) => document.text = parsed.block.document(),
+            (BucketDocumentKind::PublicAccessBlock, _) => document.text = parsed.block.document(),
             (_, Some(ownership)) => document.text = ownership.document(),
             _ => {}
         }

@@ -12,7 +12,7 @@ use node_crypto::Purpose;
 use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
 use raft_types::current::Feature;
-use raft_types::records::{AccessKeyRecord, BucketDocument, DocumentKind, UserRecord};
+use raft_types::records::{AccessKeyRecord, BucketDocument, BucketDocumentKind, UserRecord};
 use raft_types::teams::{EntityKind, NamedText};
 use raft_types::{BucketId, PrincipalName};
 
@@ -340,7 +340,7 @@ fn plan(tables: &impl ReadTables, request: &ImportUserRequest, review: &PolicyRe
             "access to {rest}: a user can be granted {MAX_BUCKETS} buckets"
         ));
     }
-    let kind = DocumentKind::Policy;
+    let kind = BucketDocumentKind::Policy;
     let mut policies = Vec::new();
     // Any bucket may hold statements of a deleted user of this name.
     for (id, bucket) in &buckets {

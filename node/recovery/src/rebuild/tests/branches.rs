@@ -8,7 +8,7 @@ use raft_types::commands::{BucketTarget, ConfigureBucket, SetBucketOwner};
 use raft_types::current::Command;
 use raft_types::named_key::KeyName;
 use raft_types::pair::{PairChange, PairState};
-use raft_types::records::{AccessKeyRecord, BucketDocument, DocumentKind, UserRecord};
+use raft_types::records::{AccessKeyRecord, BucketDocument, BucketDocumentKind, UserRecord};
 use raft_types::replication::ReplicationChange;
 use raft_types::{BucketId, PrincipalName};
 use serde_json::json;
@@ -225,7 +225,7 @@ async fn a_key_with_differing_limits_is_dropped() {
 }
 
 /// The document that remains if each branch has stored its own.
-async fn merged_document(kind: DocumentKind, ours: String, theirs: String) -> Option<String> {
+async fn merged_document(kind: BucketDocumentKind, ours: String, theirs: String) -> Option<String> {
     let mut branches = Branches::new().await;
     let mut later = branches.fork();
     let mut record = queries::bucket(&later.view(), BUCKET).unwrap().unwrap();
@@ -252,7 +252,7 @@ async fn bucket_policies_keep_common_allows_and_every_deny() {
         json!({"Statement": [rule("Allow", "app"), rule("Allow", allowed), rule("Deny", denied)]}).to_string()
     };
     let text = Box::pin(merged_document(
-        DocumentKind::Policy,
+        BucketDocumentKind::Policy,
         policy("ann", "eve"),
         policy("bob", "joe"),
     ))
@@ -273,7 +273,7 @@ async fn public_access_blocks_keep_every_flag() {
     };
     let ours = block(true).document() + PublicAccessBlock::BY_ADMIN;
     let text = Box::pin(merged_document(
-        DocumentKind::PublicAccessBlock,
+        BucketDocumentKind::PublicAccessBlock,
         ours,
         block(false).document(),
     ))
@@ -289,7 +289,7 @@ async fn differing_bucket_acls_become_private() {
     let [ours, theirs] =
         ["public-read", "authenticated-read"].map(|name| acl_document("tester", &canned_acl(name).unwrap()));
     assert_eq!(
-        Box::pin(merged_document(DocumentKind::Acl, ours, theirs)).await,
+        Box::pin(merged_document(BucketDocumentKind::Acl, ours, theirs)).await,
         None
     );
 }

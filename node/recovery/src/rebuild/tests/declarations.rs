@@ -71,7 +71,7 @@ async fn configure(site: &Site, documents: Vec<BucketDocument>, lock: Option<Buc
 async fn put_documents(site: &Site, text: &str) {
     for &kind in DocumentKind::ALL {
         let text = text.to_owned();
-        if let Some(kind) = kind.released() {
+        if let Some(kind) = kind.in_bucket_documents() {
             configure(site, vec![BucketDocument { kind, text }], None).await;
         } else {
             let put = PutDocument {
@@ -267,7 +267,7 @@ async fn carried_policy_raises_the_level_that_its_syntax_needs() {
         site.back_up().await;
         let statement = r#"{"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "*"}"#;
         let policy = BucketDocument {
-            kind: raft_types::records::DocumentKind::Policy,
+            kind: raft_types::records::BucketDocumentKind::Policy,
             text: format!(r#"{{"{id}": "name", "Statement": {statement}}}"#),
         };
         configure(&site, vec![policy], None).await;

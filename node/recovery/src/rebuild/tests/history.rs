@@ -5,7 +5,9 @@ use node_storage::rows;
 use raft_types::BucketId;
 use raft_types::commands::{Acl, BucketTarget, ChangeObject, ConfigureBucket, ObjectChange, SetBucketOwner};
 use raft_types::history::{CreateSnapshot, HistoryChange, VersionTarget, VersionTargets, Window};
-use raft_types::records::{AclGrant, AclPermission, BucketDocument, DocumentKind, Grantee, ObjectRecord};
+use raft_types::records::{
+    AclGrant, AclPermission, BucketDocument, BucketDocumentKind, Grantee, ObjectRecord,
+};
 
 use super::*;
 
@@ -247,7 +249,7 @@ async fn set_block(site: &Site, text: &str) {
     let command = Command::ConfigureBucket(Box::new(ConfigureBucket {
         bucket: BucketTarget::Existing(BUCKET),
         documents: vec![BucketDocument {
-            kind: DocumentKind::PublicAccessBlock,
+            kind: BucketDocumentKind::PublicAccessBlock,
             text: text.to_owned(),
         }],
         lock: None,

@@ -12,7 +12,9 @@ use raft_machine::queries::{
 };
 use raft_machine::{Fault, ReadTables, replication};
 use raft_types::commands::ExpireTarget;
-use raft_types::records::{BucketRecord, Content, DocumentKind, StorageClass, VersionEntry, VersionName};
+use raft_types::records::{
+    BucketDocumentKind, BucketRecord, Content, StorageClass, VersionEntry, VersionName,
+};
 use raft_types::{BucketId, BucketName, MillisUtc, ObjectKey, UploadId};
 
 use super::locks::Strengths;
@@ -97,7 +99,7 @@ impl ExpiryScan {
         now: ExpiryTime,
     ) -> Result<Option<Self>, Fault> {
         let mut stored = queries::bucket_documents(tables, bucket)?;
-        stored.retain(|document| document.kind == DocumentKind::Lifecycle);
+        stored.retain(|document| document.kind == BucketDocumentKind::Lifecycle);
         let documents = BucketDocuments::parse(record.name.as_str(), stored).unwrap_or_else(|error| {
             tracing::error!(bucket = %record.name, %error, "the stored lifecycle rules are invalid and are skipped");
             BucketDocuments::default()

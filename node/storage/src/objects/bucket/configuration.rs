@@ -16,7 +16,7 @@ use raft_types::commands::Edit;
 use raft_types::commands::{BucketTarget, ConfigureBucket};
 use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{
-    self, AclGrant, AclPermission, BucketDocument, BucketRecord, DocumentKind, Grantee, MetadataPair,
+    self, AclGrant, AclPermission, BucketDocument, BucketDocumentKind, BucketRecord, Grantee, MetadataPair,
 };
 
 use crate::metadata::RequestView;
@@ -124,7 +124,7 @@ async fn match_declared_policy(
     old: &BucketDocuments,
     new: &mut BucketDocument,
 ) -> Result<(), Error> {
-    let (DocumentKind::Policy, Some(stored)) = (new.kind, old.text(new.kind)) else {
+    let (BucketDocumentKind::Policy, Some(stored)) = (new.kind, old.text(new.kind)) else {
         return Ok(());
     };
     let declaration = view.query(bucket, |view, bucket| {
@@ -145,7 +145,7 @@ async fn choose_empty_acl(
     change: &mut BucketChange,
 ) -> Result<(), Error> {
     let kind = change.document.as_ref().map(|document| document.kind);
-    if kind != Some(DocumentKind::Acl) || change.grants.is_none() {
+    if kind != Some(BucketDocumentKind::Acl) || change.grants.is_none() {
         return Ok(());
     }
     if old.uses_acls() && has_feature(view, Feature::Safeguards).await? {
@@ -191,7 +191,7 @@ pub(crate) fn check_deletable(
 
 pub(crate) fn has_admin_block(documents: &BucketDocuments) -> bool {
     documents
-        .text(DocumentKind::PublicAccessBlock)
+        .text(BucketDocumentKind::PublicAccessBlock)
         .is_some_and(PublicAccessBlock::is_by_admin)
 }
 
@@ -262,7 +262,7 @@ impl Gateway {
         let mut seen = caller.context().seen;
         if let Some(document) = &mut change.document {
             match_declared_policy(&view, bucket.id, &documents, document).await?;
-            if document.kind == DocumentKind::Encryption {
+            if document.kind == BucketDocumentKind::Encryption {
                 if !is_entrusted {
                     crate::objects::encryption::kms::keep_default_key(&documents, document)?;
                     // The owner may set a key before this is committed.
@@ -271,7 +271,7 @@ impl Gateway {
                 }
                 Box::pin(self.check_default_key(&view, &caller, bucket.id, document)).await?;
             }
-            if document.kind == DocumentKind::PublicAccessBlock {
+            if document.kind == BucketDocumentKind::PublicAccessBlock {
                 self.keep_admin_block(&caller, &bucket.record, &documents, document)?;
                 // An admin may block the bucket before this is committed.
                 seen.get_or_insert(queries::revision_of(
@@ -341,7 +341,7 @@ impl Gateway {
     ) -> Result<(), Error> {
         let Some(policy) = &new.policy else { return Ok(()) };
         let [before, after] =
-            [old, new].map(|documents| documents.text(DocumentKind::Policy).unwrap_or_default());
+            [old, new].map(|documents| documents.text(BucketDocumentKind::Policy).unwrap_or_default());
         let change = PolicyChange::between(before, after);
         if policy.is_public() && self.block(old).block_public_policy && !change.only_narrows() {
             return Err(blocked());
@@ -393,7 +393,7 @@ impl Gateway {
             }
             self.check_transitions(name, lifecycle)?;
         }
-        if new.text(DocumentKind::Encryption).is_some()
+        if new.text(BucketDocumentKind::Encryption).is_some()
             && !has_feature(view, Feature::EncryptionRules).await?
         {
             if new.blocks_customer_keys() {
@@ -404,7 +404,7 @@ impl Gateway {
         }
         if !initial_tags.is_empty() {
             documents.push(BucketDocument {
-                kind: DocumentKind::Tagging,
+                kind: BucketDocumentKind::Tagging,
                 text: tags_document(initial_tags),
             });
         }
@@ -425,7 +425,7 @@ impl Gateway {
             }
         };
         documents.extend(grants.map(|grants| BucketDocument {
-            kind: DocumentKind::Acl,
+            kind: BucketDocumentKind::Acl,
             text: text(grants),
         }));
         documents.retain(|document| !document.text.is_empty() || old.text(document.kind).is_some());

@@ -5,7 +5,7 @@ use api_s3::documents::{BucketDocuments, MAX_POLICY_BYTES, Permission};
 use api_s3::port::{BucketChange, BucketName, Caller, Error, ObjectGateway, Resource};
 use api_s3::s3::ErrorCode;
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::records::{BucketDocument, DocumentKind};
+use raft_types::records::{BucketDocument, BucketDocumentKind};
 use raft_types::{BucketId, Digest, current};
 use serde_json::{Value, json};
 
@@ -67,7 +67,7 @@ fn having_seen(caller: &Caller, text: &str) -> Caller {
 
 /// The revision of what publishing replaces: the website's configuration and the bucket's policy.
 pub fn website_revision(website: &str, documents: &BucketDocuments) -> Digest {
-    let policy = documents.text(DocumentKind::Policy).unwrap_or_default();
+    let policy = documents.text(BucketDocumentKind::Policy).unwrap_or_default();
     queries::revision_of([website, policy].concat())
 }
 
@@ -141,8 +141,11 @@ impl Gateway {
         };
         let error = error.or(website.error()).filter(|key| !key.is_empty());
         let website = website.with_documents(index, error)?.to_xml();
-        let old_policy = guarded.documents.text(DocumentKind::Policy).unwrap_or_default();
-        let is_declared = declaration.kinds.contains(&DocumentKind::Policy);
+        let old_policy = guarded
+            .documents
+            .text(BucketDocumentKind::Policy)
+            .unwrap_or_default();
+        let is_declared = declaration.kinds.contains(&BucketDocumentKind::Policy);
         let keeps_access = make_public.is_none() && old.is_empty() && was_site;
         let edit = match make_public {
             Some(true) => Some(Edit::Replace),
@@ -185,7 +188,10 @@ impl Gateway {
         let (guarded, document) = stored.await?;
         let website = document.map(|old| old.text).unwrap_or_default();
         check_revision(caller, &website, &guarded.documents)?;
-        let old = guarded.documents.text(DocumentKind::Policy).unwrap_or_default();
+        let old = guarded
+            .documents
+            .text(BucketDocumentKind::Policy)
+            .unwrap_or_default();
         let policy = edited_policy(old, bucket, Edit::Remove);
         self.replace_policy(view.clone(), having_seen(caller, old), bucket, policy)
             .await?;
@@ -206,7 +212,7 @@ impl Gateway {
             Some("") => Permission::DeleteBucketPolicy,
             Some(_) => Permission::PutBucketPolicy,
         };
-        let kind = DocumentKind::Policy;
+        let kind = BucketDocumentKind::Policy;
         let change = BucketChange {
             document: text.map(|text| BucketDocument { kind, text }),
             ..BucketChange::default()
@@ -227,7 +233,7 @@ mod tests {
         // Empty tables have no features.
         let tables = MemoryTables::new();
         let policy = BucketDocument {
-            kind: DocumentKind::Policy,
+            kind: BucketDocumentKind::Policy,
             text: edited_policy("", &BucketName::new("site").unwrap(), Edit::Replace).unwrap(),
         };
         for (stored, expected) in [(Vec::new(), false), (vec![policy], true)] {

@@ -8,7 +8,7 @@ use api_s3::s3::ErrorCode;
 use raft_machine::{Fault, ReadTables, named_keys, queries};
 use raft_types::BucketId;
 use raft_types::named_key::{KeyName, NamedKeyRecord, NamedKeyState};
-use raft_types::records::{BlobRecord, BucketDocument, DocumentKind, MetadataPair, ObjectRecord};
+use raft_types::records::{BlobRecord, BucketDocument, BucketDocumentKind, MetadataPair, ObjectRecord};
 use raft_types::reserved::{self, KMS_KEY};
 
 use crate::keys::named::{self, NamedKeyError};
@@ -44,7 +44,7 @@ pub fn key_state(tables: &impl ReadTables, object: &ObjectRecord) -> Result<Opti
 /// The name of a bucket's default key, if it has one.
 pub fn default_key_name(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<String>, Fault> {
     let mut documents = queries::bucket_documents(tables, bucket)?;
-    documents.retain(|document| document.kind == DocumentKind::Encryption);
+    documents.retain(|document| document.kind == BucketDocumentKind::Encryption);
     let documents = BucketDocuments::parse("", documents).unwrap_or_default();
     Ok(documents.default_kms().map(|kms| kms.key_name().to_owned()))
 }

@@ -8,7 +8,7 @@ use api_s3::s3::ErrorCode;
 use raft::View;
 use raft_machine::queries::{self, Lookup};
 use raft_machine::{ReadTables, history, public_ids};
-use raft_types::records::{DocumentKind, ObjectRecord, VersionName};
+use raft_types::records::{BucketDocumentKind, ObjectRecord, VersionName};
 
 use super::access::may_create;
 use super::authorize::Guarded;
@@ -271,7 +271,7 @@ fn describe(decision: &Decision<'_>) -> Explanation {
         Some(found) => (found.source.as_str(), Some(found.text.as_str())),
         None => (
             "the bucket policy",
-            decision.guarded.documents.text(DocumentKind::Policy),
+            decision.guarded.documents.text(BucketDocumentKind::Policy),
         ),
     };
     let statement = format!("Statement {} of {source}", index.unwrap_or_default() + 1);

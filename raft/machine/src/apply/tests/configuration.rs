@@ -213,7 +213,7 @@ fn an_encryption_rule_needs_level_6() {
         let outcome = machine.command(Command::ConfigureBucket(Box::new(ConfigureBucket {
             bucket: BucketTarget::Existing(machine.bucket),
             documents: vec![BucketDocument {
-                kind: DocumentKind::Encryption,
+                kind: BucketDocumentKind::Encryption,
                 text: "rule".to_owned(),
             }],
             lock: None,

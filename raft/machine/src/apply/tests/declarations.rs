@@ -6,7 +6,7 @@ use raft_types::commands::{
     ProposeDeclarations, ProposeSettings, SetVersioning, SettingsProposal,
 };
 use raft_types::current::{Command, Outcome, Rejection};
-use raft_types::records::{BucketDocument, BucketRecord, DocumentKind, Versioning};
+use raft_types::records::{BucketDocument, BucketDocumentKind, BucketRecord, Versioning};
 use raft_types::{BucketName, Digest, FeatureLevel, NodeId, SettingsVerdict, limits};
 
 use super::fixture::{Machine, key};
@@ -23,7 +23,7 @@ fn settings(node: u64, content: u8) -> ProposeSettings {
     }
 }
 
-fn documents(kind: DocumentKind, text: &str) -> Vec<BucketDocument> {
+fn documents(kind: BucketDocumentKind, text: &str) -> Vec<BucketDocument> {
     vec![BucketDocument {
         kind,
         text: text.to_owned(),
@@ -33,7 +33,7 @@ fn documents(kind: DocumentKind, text: &str) -> Vec<BucketDocument> {
 /// Declares versioning and lifecycle rules for each bucket.
 fn declare(settings: ProposeSettings, names: &[&str]) -> Command {
     let buckets = names.iter().map(|name| {
-        let rules = documents(DocumentKind::Lifecycle, "declared");
+        let rules = documents(BucketDocumentKind::Lifecycle, "declared");
         DeclaredBucket::new(BucketName::new(*name).unwrap(), Some(Versioning::Enabled), rules)
     });
     Command::ProposeDeclarations(Box::new(ProposeDeclarations::new(settings, buckets.collect())))
@@ -45,7 +45,7 @@ fn declared() -> Machine {
     machine
 }
 
-fn put(machine: &Machine, kind: DocumentKind, text: &str) -> Command {
+fn put(machine: &Machine, kind: BucketDocumentKind, text: &str) -> Command {
     Command::ConfigureBucket(Box::new(ConfigureBucket {
         bucket: BucketTarget::Existing(machine.bucket),
         documents: documents(kind, text),
@@ -62,8 +62,8 @@ fn other_commands_cannot_override() {
     let mut machine = declared();
     let bucket = machine.bucket;
     for command in [
-        put(&machine, DocumentKind::Lifecycle, "other"),
-        put(&machine, DocumentKind::Lifecycle, ""),
+        put(&machine, BucketDocumentKind::Lifecycle, "other"),
+        put(&machine, BucketDocumentKind::Lifecycle, ""),
         Command::SetVersioning(SetVersioning {
             bucket,
             versioning: Versioning::Suspended,
@@ -72,19 +72,19 @@ fn other_commands_cannot_override() {
     ] {
         assert_eq!(machine.rejection(command), Rejection::Changed);
     }
-    machine.done(put(&machine, DocumentKind::Lifecycle, "declared"));
+    machine.done(put(&machine, BucketDocumentKind::Lifecycle, "declared"));
     machine.set_versioning(Versioning::Enabled);
 }
 
 #[test]
 fn removal_deletes_only_declared_documents() {
     let mut machine = declared();
-    machine.done(put(&machine, DocumentKind::Cors, "own"));
+    machine.done(put(&machine, BucketDocumentKind::Cors, "own"));
     assert_eq!(machine.command(Command::ProposeSettings(settings(1, 2))), TAKEN);
     let stored = queries::bucket_documents(&machine.tables, machine.bucket).unwrap();
-    assert_eq!(stored, documents(DocumentKind::Cors, "own"));
+    assert_eq!(stored, documents(BucketDocumentKind::Cors, "own"));
     assert_eq!(record(&machine).versioning, Versioning::Enabled);
-    machine.done(put(&machine, DocumentKind::Lifecycle, "own"));
+    machine.done(put(&machine, BucketDocumentKind::Lifecycle, "own"));
     machine.set_versioning(Versioning::Suspended);
 }
 

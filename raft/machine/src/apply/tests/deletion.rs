@@ -32,7 +32,7 @@ use crate::{history, invariants, queries};
 pub(super) fn put_document(machine: &Machine, kind: DocumentKind, text: &str) -> Command {
     let bucket = machine.bucket;
     let text = text.to_owned();
-    match kind.released() {
+    match kind.in_bucket_documents() {
         Some(kind) => Command::ConfigureBucket(Box::new(ConfigureBucket {
             bucket: BucketTarget::Existing(bucket),
             documents: vec![BucketDocument { kind, text }],
@@ -70,9 +70,9 @@ fn kinds_where(is_selected: impl Fn(DocumentKind) -> bool) -> Vec<DocumentKind> 
 }
 
 fn stored_kinds(machine: &Machine) -> Vec<DocumentKind> {
-    let released = queries::bucket_documents(&machine.tables, machine.bucket).unwrap();
-    kinds_where(|kind| match kind.released() {
-        Some(kind) => released.iter().any(|document| document.kind == kind),
+    let shared = queries::bucket_documents(&machine.tables, machine.bucket).unwrap();
+    kinds_where(|kind| match kind.in_bucket_documents() {
+        Some(kind) => shared.iter().any(|document| document.kind == kind),
         None => queries::document(&machine.tables, machine.bucket, kind)
             .unwrap()
             .is_some(),

@@ -292,7 +292,10 @@ impl Catalog {
         let stored = queries::bucket_documents(&self.view, id)?;
         let mut documents = Vec::new();
         for &kind in DocumentKind::ALL.iter().filter(|kind| kind.follows_primary()) {
-            let text = match stored.iter().find(|one| Some(one.kind) == kind.released()) {
+            let text = match stored
+                .iter()
+                .find(|one| Some(one.kind) == kind.in_bucket_documents())
+            {
                 Some(document) => Some(document.text.clone()),
                 None => queries::document(&self.view, id, kind)?.map(|row| row.text),
             };

@@ -129,7 +129,9 @@ pub(super) fn is_right(kind: DocumentKind) -> bool {
 fn document(kind: DocumentKind, own: &str, other: &str) -> String {
     let parse = |text: &str| {
         let text = text.to_owned();
-        let stored = kind.released().map(|kind| BucketDocument { kind, text });
+        let stored = kind
+            .in_bucket_documents()
+            .map(|kind| BucketDocument { kind, text });
         BucketDocuments::parse("", Vec::from_iter(stored)).unwrap_or_default()
     };
     match kind {

@@ -241,7 +241,7 @@ impl Site<'_> {
         });
         for &kind in DocumentKind::ALL.iter().filter(|kind| kind.follows_primary()) {
             let text = new.text(kind).to_owned();
-            match kind.released() {
+            match kind.in_bucket_documents() {
                 // A new owner drops some documents.
                 _ if text == old.text(kind) && !changes_owner => {}
                 Some(kind) => configure.documents.push(BucketDocument { kind, text }),
@@ -285,7 +285,7 @@ pub(super) fn is_reverted(old: &BucketEntry, new: &BucketEntry) -> bool {
 fn validate(name: &BucketName, bucket: &BucketEntry) -> Result<(), Error> {
     for document in &bucket.documents {
         let text = document.text.clone();
-        let parsed = match (document.kind, document.kind.released()) {
+        let parsed = match (document.kind, document.kind.in_bucket_documents()) {
             (_, Some(kind)) => {
                 BucketDocuments::parse(name.as_str(), vec![BucketDocument { kind, text }]).map(drop)
             }

@@ -17,7 +17,7 @@ use raft_machine::queries;
 use raft_types::BucketId;
 use raft_types::commands::{BucketTarget, ConfigureBucket};
 use raft_types::current::{Command, Outcome};
-use raft_types::records::{BucketDocument, BucketLock, BucketRecord, DocumentKind, ObjectAttributes};
+use raft_types::records::{BucketDocument, BucketDocumentKind, BucketLock, BucketRecord, ObjectAttributes};
 
 use crate::testing::{Options, TestBody, World, bytes, key_of};
 
@@ -87,7 +87,7 @@ async fn configure(world: &World, documents: Vec<BucketDocument>, lock: Option<B
 
 async fn set_rules(world: &World, rules: &str) {
     let documents = vec![BucketDocument {
-        kind: DocumentKind::Lifecycle,
+        kind: BucketDocumentKind::Lifecycle,
         text: format!("<LifecycleConfiguration>{rules}</LifecycleConfiguration>"),
     }];
     // The scan skips invalid rules, which would pass for rules that expire nothing.

@@ -8,7 +8,7 @@ use raft::View;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{BucketTarget, ConfigureBucket, SetVersioning};
 use raft_types::current::Command;
-use raft_types::records::{Action, BucketDocument, DocumentKind, ObjectRecord, Versioning};
+use raft_types::records::{Action, BucketDocument, BucketDocumentKind, ObjectRecord, Versioning};
 use raft_types::{BucketId, MillisUtc};
 
 use super::{Explanation, denial, needs_object, stored_key};
@@ -126,10 +126,10 @@ fn is_declared(tables: &impl ReadTables, decision: &Decision<'_>) -> Result<bool
         Permission::DeleteBucket => return Ok(decision.users.is_configured(bucket.record.name.as_str())),
         Permission::PutBucketVersioning => toggle_versioning(bucket.id, bucket.record.versioning),
         Permission::PutBucketPolicy | Permission::DeleteBucketPolicy => {
-            delete_document(bucket.id, DocumentKind::Policy)
+            delete_document(bucket.id, BucketDocumentKind::Policy)
         }
-        Permission::PutBucketCORS => delete_document(bucket.id, DocumentKind::Cors),
-        Permission::PutLifecycleConfiguration => delete_document(bucket.id, DocumentKind::Lifecycle),
+        Permission::PutBucketCORS => delete_document(bucket.id, BucketDocumentKind::Cors),
+        Permission::PutLifecycleConfiguration => delete_document(bucket.id, BucketDocumentKind::Lifecycle),
         _ => return Ok(false),
     };
     queries::conflicts_with_declaration(tables, &change).map_err(state_fault)
@@ -145,7 +145,7 @@ fn toggle_versioning(bucket: BucketId, current: Versioning) -> Command {
 }
 
 /// Represents any change of the document, because a simulated request has no body.
-fn delete_document(bucket: BucketId, kind: DocumentKind) -> Command {
+fn delete_document(bucket: BucketId, kind: BucketDocumentKind) -> Command {
     Command::ConfigureBucket(Box::new(ConfigureBucket {
         bucket: BucketTarget::Existing(bucket),
         documents: vec![BucketDocument {

@@ -5,7 +5,7 @@ use raft_types::commands::{
 };
 use raft_types::current::Command;
 use raft_types::records::{
-    BucketDocument, BucketLock, DefaultRetention, DocumentKind, EventCursor, RetentionMode, Versioning,
+    BucketDocument, BucketDocumentKind, BucketLock, DefaultRetention, EventCursor, RetentionMode, Versioning,
 };
 use raft_types::{MillisUtc, limits};
 
@@ -84,7 +84,7 @@ fn some_document(dice: &mut Dice) -> BucketDocument {
         dice.below(3)
     };
     BucketDocument {
-        kind: dice.one(&[DocumentKind::Lifecycle, DocumentKind::Policy]),
+        kind: dice.one(&[BucketDocumentKind::Lifecycle, BucketDocumentKind::Policy]),
         text: "x".repeat(length),
     }
 }

@@ -5,7 +5,7 @@ use raft_types::commands::{
     DeclaredBucket, ProposeDeclarations, ProposeSettings, RevokeRoleSessions, SettingsProposal,
 };
 use raft_types::current::Command;
-use raft_types::records::{BucketDocument, DocumentKind, Versioning};
+use raft_types::records::{BucketDocument, BucketDocumentKind, Versioning};
 use raft_types::{Digest, limits};
 
 use crate::model::generator::action::BUCKETS;
@@ -62,7 +62,7 @@ fn some_declaration(name: &str, dice: &mut Dice) -> DeclaredBucket {
         dice.one(&[None, Some(Versioning::Enabled), Some(Versioning::Suspended)])
     };
     let mut documents = Vec::new();
-    for kind in [DocumentKind::Lifecycle, DocumentKind::Policy] {
+    for kind in [BucketDocumentKind::Lifecycle, BucketDocumentKind::Policy] {
         if dice.once_in(2) {
             let length = if dice.once_in(10) {
                 limits::BUCKET_DOCUMENT + 1

@@ -450,7 +450,7 @@ fn create(name: &str) -> Command {
 }
 
 fn set_policy(bucket: BucketId, text: &str) -> Command {
-    let kind = DocumentKind::Policy.released().unwrap();
+    let kind = raft_types::records::BucketDocumentKind::Policy;
     let text = text.to_owned();
     Command::ConfigureBucket(Box::new(ConfigureBucket {
         bucket: BucketTarget::Existing(bucket),
