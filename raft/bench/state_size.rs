@@ -28,12 +28,11 @@ use raft_types::commands::{
     ActivateBackend, ActivateKey, AttachBackend, CommitObject, CreateBucket, NewBlob, NewObject, NewReplica,
     OpenEpoch, OrderStamp, ProveKey, PutBucketKey, RecordKeyring, Written,
 };
-use raft_types::current::{Command, Outcome};
 use raft_types::keys::Table;
 use raft_types::records::{Frame, Sealing, StorageClass, Suite};
 use raft_types::{
-    Attempt, BackendId, BackendName, BackendNonce, BlobId, BucketId, BucketName, ETag, EpochId,
-    IncarnationCounter, KeyVersion, MillisUtc, NodeName, ObjectKey, PrincipalName,
+    Attempt, BackendId, BackendName, BackendNonce, BlobId, BucketId, BucketName, Command, ETag, EpochId,
+    IncarnationCounter, KeyVersion, MillisUtc, NodeName, ObjectKey, Outcome, PrincipalName,
 };
 
 use short_blobs::{SHORT, Search};

@@ -14,9 +14,8 @@ use std::time::{Duration, Instant};
 
 use raft::{Fatal, Node, NodeOptions, OpenOptions, Session, SessionOptions, Store};
 use raft_types::commands::{CreateBucket, SetVersioning};
-use raft_types::current::{Command, Outcome};
 use raft_types::records::Versioning;
-use raft_types::{BucketName, NodeName, PrincipalName};
+use raft_types::{BucketName, Command, NodeName, Outcome, PrincipalName};
 
 const PROPOSERS: usize = 64;
 

@@ -15,7 +15,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use raft_types::current::Command;
+use raft_types::Command;
 use raft_types::secrets::ChangeSecrets;
 
 /// The names of the points at one place.

@@ -42,7 +42,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::Stream;
 use raft_types::commands::ObjectChange;
-use raft_types::current::DocumentKind;
+use raft_types::records::DocumentKind;
 use raft_types::replication::{PeerRequest, PeerResponse};
 
 use crate::documents::BucketDocuments;

@@ -9,8 +9,7 @@ use node_storage::metadata::Metadata;
 use raft::{Condition, Join, Store, Whereabouts, Witness};
 use raft_machine::queries;
 use raft_types::commands::IssueToken;
-use raft_types::current::{Command, Outcome, Rejection};
-use raft_types::{JoinToken, NodeName};
+use raft_types::{Command, JoinToken, NodeName, Outcome, Rejection};
 
 /// Either command would take the backends from the nodes that still have metadata.
 pub(crate) const LAST_RESORT: &str = "Only if no node has metadata, run `holdfast restore` or, without a backup, \

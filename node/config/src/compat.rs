@@ -1,6 +1,6 @@
 //! Superseded items of release 0.3.0. Each converts and delegates.
 
-use raft_types::{Feature, FeatureV2, current};
+use raft_types::Feature;
 
 use crate::ClusterSettings;
 
@@ -11,8 +11,8 @@ impl ClusterSettings {
     }
 
     /// Like [`features`](Self::features), from level 6 on.
-    pub fn features_v2(&self) -> Vec<FeatureV2> {
-        to_released(self.required_features(), FeatureV2::ALL)
+    pub fn features_v2(&self) -> Vec<Feature> {
+        to_released(self.required_features(), Feature::ALL)
     }
 }
 

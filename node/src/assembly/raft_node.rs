@@ -22,8 +22,8 @@ use raft::{
 };
 use raft_machine::queries;
 use raft_types::commands::RegisterNode;
-use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::Identity;
+use raft_types::{Command, Feature, Outcome};
 use tokio::sync::watch;
 
 use super::fatal_startup;

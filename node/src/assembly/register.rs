@@ -11,10 +11,9 @@ use node_server::lifecycle::AssembleError;
 use node_storage::metadata::{Metadata, Reads};
 use raft::TOLERANCE;
 use raft_machine::queries;
-use raft_types::NodeId;
 use raft_types::commands::SetNodeVote;
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{Identity, VoteWish};
+use raft_types::{Command, NodeId, Outcome};
 
 use super::gauges::clock_ahead;
 use super::raft_node::{introduce, open_session};

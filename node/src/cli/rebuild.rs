@@ -16,10 +16,9 @@ use node_recovery::rebuild::{
 use node_recovery::revocations::{LaterStates, carry_marks, lost_without_backup};
 use node_storage::replicas::KeptReplicas;
 use raft_machine::{Fault, queries};
-use raft_types::current::Feature;
 use raft_types::named_key::KeyName;
 use raft_types::records::FindingKind;
-use raft_types::{BackendName, BlobId, BucketName, InvalidName, NodeName, PrincipalName};
+use raft_types::{BackendName, BlobId, BucketName, Feature, InvalidName, NodeName, PrincipalName};
 
 use super::recover::{
     IncarnationError, automatic_backup, finish, lineage_of, load, print_time, runtime, warn,

@@ -27,8 +27,7 @@ use raft_machine::Fault;
 use raft_time::Age as _;
 use raft_trace::timings::{Cause, wait_for};
 use raft_trace::{Instrument, Span};
-use raft_types::SessionId;
-use raft_types::current::{Command, Outcome};
+use raft_types::{Command, Outcome, SessionId};
 use tokio::sync::watch;
 use tokio::time::timeout;
 

@@ -1,7 +1,7 @@
 //! The functions of release 0.3.0 whose types [`raft_types::current`] supersedes. Each converts and delegates.
 
 use bytes::Bytes;
-use raft_types::{Command, FeatureV2, Outcome, SessionId};
+use raft_types::{Command, Feature, Outcome, SessionId};
 
 use crate::{Effect, EntryContext, Fault, Halt, ReadTables, Transaction, apply_command, queries};
 
@@ -28,7 +28,7 @@ pub fn apply<T: ReadTables>(
 }
 
 /// The same as [`queries::has_feature`].
-pub fn has_feature_v2(tables: &impl ReadTables, feature: FeatureV2) -> Result<bool, Fault> {
+pub fn has_feature_v2(tables: &impl ReadTables, feature: Feature) -> Result<bool, Fault> {
     queries::has_feature(tables, feature)
 }
 

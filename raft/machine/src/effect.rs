@@ -1,6 +1,5 @@
-use raft_types::current::Outcome;
 use raft_types::keys::Table;
-use raft_types::{BackendId, EpochId, SessionId};
+use raft_types::{BackendId, EpochId, Outcome, SessionId};
 
 /// What applying a command came to.
 #[derive(Clone, Debug, PartialEq, Eq)]

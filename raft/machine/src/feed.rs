@@ -2,10 +2,9 @@
 
 use std::ops::Range;
 
-use raft_types::current::{Row, Table};
 use raft_types::feed::{FeedEvent, FeedEventKey, FeedKey, FeedRecord, FormerRules, FormerRulesKey};
 use raft_types::history::Point;
-use raft_types::keys::KeyRange;
+use raft_types::keys::{KeyRange, RowKey, Table};
 use raft_types::{BucketId, MillisUtc, Record};
 
 use crate::fault::Fault;
@@ -73,7 +72,7 @@ pub fn events(
     if numbers.is_empty() {
         return Ok(Vec::new());
     }
-    let bound = |number| FeedEventKey { bucket, number }.encode_key();
+    let bound = |number| FeedEventKey { bucket, number }.to_bytes();
     let range = KeyRange {
         lower: bound(numbers.start),
         upper: bound(numbers.end),

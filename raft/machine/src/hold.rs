@@ -6,12 +6,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use raft_types::MillisUtc;
 use raft_types::commands::JobChange;
-use raft_types::current::{Command, Feature};
 use raft_types::keys::JobKey;
 use raft_types::records::JobRecord;
 use raft_types::rules::JobRow;
+use raft_types::{Command, Feature, MillisUtc};
 
 use crate::{Fault, ReadTables, job_rows, queries};
 

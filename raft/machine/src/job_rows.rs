@@ -3,7 +3,7 @@
 //! The type that owns a kind of row wraps these functions with its encoding, and all other code uses that type.
 
 use bytes::Bytes;
-use raft_types::current::Command;
+use raft_types::Command;
 use raft_types::records::JobRecord;
 use raft_types::rules::{JobRow, OnDamage};
 

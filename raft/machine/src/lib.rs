@@ -5,7 +5,7 @@
 //! tests and on the durable store.
 //!
 //! This crate does not read clocks or configuration, generate random numbers, iterate over hash maps, or do IO. A
-//! command that is not allowed yields a [`Rejection`](raft_types::current::Rejection), which is a normal outcome. An error
+//! command that is not allowed yields a [`Rejection`](raft_types::Rejection), which is a normal outcome. An error
 //! ([`Halt`]) means that the next state cannot be determined, and stops the node.
 //!
 //! Commands are bounded: [`limits`](raft_types::limits) defines how many rows one may write and scan. Larger work is

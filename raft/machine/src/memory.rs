@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use raft_types::Record;
-use raft_types::current::Row;
+use raft_types::keys::RowKey;
 use raft_types::records::JobRecord;
 use raft_types::rules::JobRow;
 
@@ -30,7 +30,7 @@ impl MemoryTables {
             cursor: Bytes::copy_from_slice(value),
             ..JobRecord::default()
         };
-        let key = row.key().encode_key();
+        let key = row.key().to_bytes();
         Self {
             rows: BTreeMap::from([(key, record.encode())]),
         }

@@ -1,7 +1,6 @@
 //! Queries of named keys and of the data under them.
 
-use raft_types::current::Table;
-use raft_types::keys::KeyRange;
+use raft_types::keys::{KeyRange, Table};
 use raft_types::named_key::{KeyName, NamedKeyKey, NamedKeyRecord, base_of};
 use raft_types::records::{BlobContent, Content, ObjectRecord};
 

@@ -1,13 +1,12 @@
 //! Queries over the site pair. See [`raft_types::pair`].
 
-use raft_types::current::{Command, Feature, Table};
-use raft_types::keys::KeyRange;
+use raft_types::keys::{KeyRange, Table};
 use raft_types::pair::catalog::{MirroredKey, MirroredRecord};
 use raft_types::pair::removals::{Removal, RemovalOrder, UnsentRemovalKey};
 use raft_types::pair::{PairKey, PairRecord};
 use raft_types::replication::{PendingKey, SiteKey};
 use raft_types::rules::{InPair, JobRow};
-use raft_types::{BucketId, ClusterId, Record};
+use raft_types::{BucketId, ClusterId, Command, Feature, Record};
 
 use crate::fault::Fault;
 use crate::port::ReadTables;

@@ -3,11 +3,10 @@
 //! Commands, queries and peers name a version by its position. That is also its public id, unless it has a row in
 //! `public_ids`. The row lasts while the version is live or in the history.
 
-use raft_types::current::{Feature, Table};
-use raft_types::keys::{KeyRange, VersionKey};
+use raft_types::keys::{KeyRange, Table, VersionKey};
 use raft_types::records::VersionName;
 use raft_types::replication::{PublicIdKey, PublicIndexKey, ReceivedKey, TrackedKey};
-use raft_types::{BucketId, ObjectKey, VersionId};
+use raft_types::{BucketId, Feature, ObjectKey, VersionId};
 
 use crate::fault::Fault;
 use crate::port::ReadTables;

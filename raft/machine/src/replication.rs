@@ -2,10 +2,9 @@
 
 use bytes::Bytes;
 use raft_types::commands::{Acl, TagSet};
-use raft_types::current::{DocumentKind, Table};
-use raft_types::keys::{KeyRange, VersionKey};
+use raft_types::keys::{KeyRange, Table, VersionKey};
 use raft_types::pair::PairState;
-use raft_types::records::{Identity, MetadataPair, VersionEntry, VersionName};
+use raft_types::records::{DocumentKind, Identity, MetadataPair, VersionEntry, VersionName};
 use raft_types::replication::{
     ListPosition, ListedVersion, MAX_LISTED, Origin, PendingKey, PendingRecord, ReceivedKey, Replica,
     ReplicaAttributes, Report, ReportKey, Revisions, Role, SiteKey, SiteRecord, TrackedKey, TrackedRecord,

@@ -2,30 +2,29 @@
 
 use bytes::Bytes;
 use raft_types::Record;
-use raft_types::current::Row;
-use raft_types::keys::KeyRange;
+use raft_types::keys::{KeyRange, RowKey};
 
 use crate::fault::Fault;
-use crate::port::{Cursor, ReadTables, StorageFault};
+use crate::port::{Cursor, ReadTables};
 
 /// The row of a key.
-pub(crate) fn get<K: Row>(tables: &impl ReadTables, key: &K) -> Result<Option<K::Record>, Fault> {
-    tables.get(&key.encode_key())?.map(decode::<K>).transpose()
+pub(crate) fn get<K: RowKey>(tables: &impl ReadTables, key: &K) -> Result<Option<K::Record>, Fault> {
+    tables.get(&key.to_bytes())?.map(decode::<K>).transpose()
 }
 
-/// Reads a value of the table of `K`. [`Fault`] can name only released tables, so damage in others is a storage fault.
-pub(crate) fn decode<K: Row>(value: Bytes) -> Result<K::Record, Fault> {
-    K::Record::decode(value).map_err(|source| match K::table().released() {
-        Some(table) => Fault::Row { table, source },
-        None => StorageFault::new(K::table().name(), source).into(),
+/// Reads a value of the table of `K`.
+pub(crate) fn decode<K: RowKey>(value: Bytes) -> Result<K::Record, Fault> {
+    K::Record::decode(value).map_err(|source| Fault::Row {
+        table: K::TABLE,
+        source,
     })
 }
 
 /// Reads a key of the table of `K`.
-pub(crate) fn parse<K: Row>(key: &[u8]) -> Result<K, Fault> {
-    K::decode_key(key).map_err(|source| match K::table().released() {
-        Some(table) => Fault::Key { table, source },
-        None => StorageFault::new(K::table().name(), source).into(),
+pub(crate) fn parse<K: RowKey>(key: &[u8]) -> Result<K, Fault> {
+    K::parse(key).map_err(|source| Fault::Key {
+        table: K::TABLE,
+        source,
     })
 }
 
@@ -35,7 +34,7 @@ pub(crate) struct Rows<C, K> {
     table: std::marker::PhantomData<K>,
 }
 
-impl<C: Cursor, K: Row> Rows<C, K> {
+impl<C: Cursor, K: RowKey> Rows<C, K> {
     /// The row at the cursor, which then goes on to the next.
     pub(crate) fn take(&mut self) -> Result<Option<(K, K::Record)>, Fault> {
         let row = self.peek()?;
@@ -58,7 +57,7 @@ impl<C: Cursor, K: Row> Rows<C, K> {
 }
 
 /// The rows of a range, which lies within the table of `K`.
-pub(crate) fn scan<'a, T: ReadTables, K: Row>(
+pub(crate) fn scan<'a, T: ReadTables, K: RowKey>(
     tables: &'a T,
     range: &KeyRange,
 ) -> Result<Rows<T::Cursor<'a>, K>, Fault> {
@@ -70,7 +69,7 @@ pub(crate) fn scan<'a, T: ReadTables, K: Row>(
 }
 
 /// At most `limit` rows of a range that stand after the key `after`.
-pub(crate) fn page<K: Row>(
+pub(crate) fn page<K: RowKey>(
     tables: &impl ReadTables,
     range: &KeyRange,
     after: Option<&K>,
@@ -79,7 +78,7 @@ pub(crate) fn page<K: Row>(
     let mut rows = scan::<_, K>(tables, range)?;
     if let Some(after) = after {
         // The least key above another one is that key followed by a zero byte.
-        let mut start = after.encode_key().to_vec();
+        let mut start = after.to_bytes().to_vec();
         start.push(0);
         rows.seek(&start)?;
     }

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use raft_types::current::Table;
-use raft_types::keys::KeyRange;
+use raft_types::keys::{KeyRange, Table};
 use raft_types::secrets::{
     Credential, Replacement, ReplacementKey, RevokedKey, RevokedRecord, SettingsFile, SettingsFileKey,
 };

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_types::current::{RevisionKey, Table};
-use raft_types::keys::KeyRange;
+use raft_types::keys::{KeyRange, RevisionKey, Table};
 use raft_types::teams::{EntityKey, EntityRecord};
 
 use crate::{Fault, ReadTables, rows};

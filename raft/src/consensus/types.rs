@@ -6,8 +6,7 @@ use bytes::Bytes;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::vote::RaftLeaderId;
 use openraft::{EntryPayload, OptionalSend, RaftTypeConfig};
-use raft_types::NodeName;
-use raft_types::current::Outcome;
+use raft_types::{NodeName, Outcome};
 
 /// A node's number in the Raft group. Never used again after the node was removed.
 pub(crate) type RaftId = u64;

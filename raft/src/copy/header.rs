@@ -1,9 +1,8 @@
 //! The header of a state export: the cluster that it belongs to and the files that follow.
 
 use prost::Message;
-use raft_types::current::Feature;
 use raft_types::records::Identity;
-use raft_types::{ClusterId, FeatureLevel, Incarnation, IncarnationCounter, NodeName};
+use raft_types::{ClusterId, Feature, FeatureLevel, Incarnation, IncarnationCounter, NodeName};
 
 use super::EntryFingerprint;
 use crate::consensus::{LogId, members_of, term_of};

@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use raft_machine::queries;
-use raft_types::current::{Feature, Proposal};
-use raft_types::{ClusterId, Incarnation};
+use raft_types::{ClusterId, Feature, Incarnation, Proposal};
 
 use super::{EntryFingerprint, LogFingerprints};
 use crate::consensus::Entry;

@@ -22,8 +22,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use raft_machine::census::Census;
 use raft_machine::{Effect, Fault};
-use raft_types::current::{Envelope, Proposal};
-use raft_types::{BootNonce, ClusterId, DiskId, MillisUtc, NodeId, NodeName, Record, SessionId, TokenId};
+use raft_types::{
+    BootNonce, ClusterId, DiskId, Envelope, MillisUtc, NodeId, NodeName, Proposal, Record, SessionId, TokenId,
+};
 use tokio::sync::{broadcast, watch};
 
 pub use barrier::{BarrierError, ReadIndex};
@@ -133,7 +134,7 @@ impl MetadataHandle {
         &self.shared.identity
     }
 
-    /// Proposes an encoded `raft_types::current::Envelope`, through whichever node leads, and waits until it is
+    /// Proposes an encoded `raft_types::Envelope`, through whichever node leads, and waits until it is
     /// applied on this node.
     ///
     /// Most callers want [`Session::submit`](crate::Session::submit), which numbers commands and

@@ -8,8 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use metrics::Gauge;
 use openraft::errors::ClientWriteError;
-use raft_types::NodeId;
-use raft_types::current::Outcome;
+use raft_types::{NodeId, Outcome};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 

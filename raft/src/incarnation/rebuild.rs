@@ -5,8 +5,7 @@ use std::io::Read;
 use openraft::EntryPayload;
 use raft_machine::apply::{RecoveryStep, Revocation};
 use raft_types::commands::{Adopt, BeginRebuild};
-use raft_types::current::{Envelope, Outcome, Proposal as Command};
-use raft_types::{MillisUtc, Record, Released};
+use raft_types::{Envelope, MillisUtc, Outcome, Proposal as Command, Record, Released};
 
 use super::scratch::Scratch;
 use super::stage::{Begun, Stage};

@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use raft_types::current::Proposal;
-use raft_types::{ClusterId, Incarnation, MillisUtc};
+use raft_types::{ClusterId, Incarnation, MillisUtc, Proposal};
 
 use super::stage::Stage;
 use crate::consensus::{Entry, term_of};

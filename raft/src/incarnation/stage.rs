@@ -7,10 +7,8 @@ use std::sync::Arc;
 use openraft::EntryPayload;
 use raft_machine::apply::RecoveryStep;
 use raft_machine::queries;
-use raft_types::MillisUtc;
 use raft_types::commands::{BeginLife, BoundNode};
-use raft_types::current::{Envelope, Proposal as Command};
-use raft_types::{DiskId, NodeName, Record};
+use raft_types::{DiskId, Envelope, MillisUtc, NodeName, Proposal as Command, Record};
 
 use super::{Beginning, NewLife};
 use crate::consensus::{Entry, LogId, Membership as Members, Peer, Proposal, log_id, term_of};

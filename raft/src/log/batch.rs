@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use openraft::EntryPayload;
 use prost::Message;
-use raft_types::Record;
-use raft_types::current::{Envelope, Proposal};
+use raft_types::{Envelope, Proposal, Record};
 
 use crate::consensus::Entry;
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 use openraft::errors::{InitializeError, RaftError};
 use raft_machine::queries;
 use raft_types::commands::{BindCluster, BoundNode};
-use raft_types::current::{Envelope, Outcome};
-use raft_types::{ClusterId, EncryptionDomain, FeatureLevel, Incarnation, IncarnationCounter, Record};
+use raft_types::{
+    ClusterId, EncryptionDomain, Envelope, FeatureLevel, Incarnation, IncarnationCounter, Outcome, Record,
+};
 
 use super::{Node, NodeOptions};
 use crate::consensus::Peer;
@@ -171,7 +172,7 @@ async fn bind(handle: &MetadataHandle, membership: &Membership) -> Result<(), Er
         nodes: nodes.collect(),
         feature_level: Some(FeatureLevel::NEWEST),
     };
-    let envelope = Envelope::new(raft_types::current::Proposal::BindCluster(command)).encode();
+    let envelope = Envelope::new(raft_types::Proposal::BindCluster(command)).encode();
     loop {
         if let Some(bound) = bound_cluster(handle).await? {
             return check(handle, bound).await;

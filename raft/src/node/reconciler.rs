@@ -8,9 +8,8 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{ChangeMembers, ServerState};
 use raft_machine::{Effect, queries};
 use raft_types::commands::{MemberChange, RemoveNode};
-use raft_types::current::{Envelope, Proposal};
 use raft_types::keys::Table;
-use raft_types::{NodeId, Record};
+use raft_types::{Envelope, NodeId, Proposal, Record};
 use tokio::sync::watch;
 
 use crate::consensus::{Peer, RaftId};

@@ -5,8 +5,7 @@
 
 use raft_machine::queries;
 use raft_types::commands::{JoinCluster, MemberChange};
-use raft_types::current::{Envelope, Outcome, Proposal, Rejection};
-use raft_types::{DiskId, FeatureLevel, JoinToken, NodeName, Record};
+use raft_types::{DiskId, Envelope, FeatureLevel, JoinToken, NodeName, Outcome, Proposal, Record, Rejection};
 use tonic::Status;
 
 use super::member::Member;

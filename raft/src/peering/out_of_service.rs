@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use raft_types::MillisUtc;
-use raft_types::current::Proposal;
 use raft_types::status_code::Code;
+use raft_types::{MillisUtc, Proposal};
 use tokio::sync::watch;
 use tonic::Status;
 

@@ -15,8 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_types::commands::{CloseSession, OpenSession};
-use raft_types::current::{Command, Envelope, Outcome, Rejection};
-use raft_types::{BlobAttempt, Record, Refusal, SessionId};
+use raft_types::{BlobAttempt, Command, Envelope, Outcome, Record, Refusal, Rejection, SessionId};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -193,7 +192,7 @@ async fn open<P: Propose>(
         boot: boot.number,
         nonce: boot.nonce,
     };
-    let envelope = Envelope::new(raft_types::current::Proposal::OpenSession(command)).encode();
+    let envelope = Envelope::new(raft_types::Proposal::OpenSession(command)).encode();
     let mut retry = Retry::new(OPEN_LIMIT);
     loop {
         match target.propose(envelope.clone()).await {

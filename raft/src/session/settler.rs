@@ -5,8 +5,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use raft_types::commands::Settle;
-use raft_types::current::{Command, Outcome};
-use raft_types::{BlobAttempt, Refusal};
+use raft_types::{BlobAttempt, Command, Outcome, Refusal};
 use tokio::sync::{mpsc, watch};
 
 use super::numbers::Number;

@@ -351,7 +351,7 @@ async fn open_retries_and_rejects_a_superseded_boot() {
 fn an_envelope_of_a_session_can_be_read_back() {
     let bytes = history::numbered(7, 3, 2, create_bucket("bucket"));
     let envelope = Envelope::decode(bytes).unwrap();
-    let raft_types::current::Proposal::Numbered(numbered) = envelope.proposal else {
+    let raft_types::Proposal::Numbered(numbered) = envelope.proposal else {
         panic!()
     };
     assert_eq!(

@@ -211,8 +211,7 @@ async fn a_snapshot_of_another_index_or_cluster_is_not_installed() {
     foreign.identity.cluster_id = vec![0xee; 16];
     let bind = {
         use raft_types::commands::{BindCluster, BoundNode};
-        use raft_types::current::{Envelope, Proposal};
-        use raft_types::{ClusterId, DiskId, EncryptionDomain, Record};
+        use raft_types::{ClusterId, DiskId, EncryptionDomain, Envelope, Proposal, Record};
         let command = BindCluster {
             cluster: ClusterId([0xee; 16]),
             tag: 1,

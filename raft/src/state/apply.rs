@@ -15,8 +15,7 @@ use raft_machine::census::Census;
 use raft_machine::{Effect, EntryContext, Halt, HotRows, Transaction};
 use raft_time::Age as _;
 use raft_time::host::{self, Simulator};
-use raft_types::MillisUtc;
-use raft_types::current::Outcome;
+use raft_types::{MillisUtc, Outcome};
 use rocksdb::WriteBatch;
 use tokio::sync::oneshot;
 

@@ -3,8 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use raft_types::BucketId;
-use raft_types::current::Row;
-use raft_types::keys::{BucketKey, KeyVersionKey, Table};
+use raft_types::keys::{BucketKey, KeyVersionKey, RowKey, Table};
 
 /// A reader that is more writes behind than this reloads everything.
 const CAPACITY: usize = 16_384;
@@ -30,9 +29,9 @@ pub(super) struct BucketJournal {
 /// The bucket of a bucket record or key row.
 pub(super) fn bucket_of(key: &[u8]) -> Option<BucketId> {
     if key.starts_with(&[Table::Buckets.number()]) {
-        BucketKey::decode_key(key).ok().map(|key| key.bucket)
+        BucketKey::parse(key).ok().map(|key| key.bucket)
     } else if key.starts_with(&[Table::Keys.number()]) {
-        KeyVersionKey::decode_key(key).ok().map(|key| key.bucket)
+        KeyVersionKey::parse(key).ok().map(|key| key.bucket)
     } else {
         None
     }

@@ -193,7 +193,7 @@ impl StoredBackends {
 #[cfg(test)]
 mod tests {
     use raft_types::Record;
-    use raft_types::keys::{IdentityKey, TableKey};
+    use raft_types::keys::{IdentityKey, RowKey};
 
     use super::*;
     use crate::state::StateStore;

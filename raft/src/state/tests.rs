@@ -10,8 +10,7 @@ use raft_machine::census::Census;
 use raft_machine::model::{RandomHistory, histories};
 use raft_machine::{Cursor, MemoryTables, ReadTables, queries};
 use raft_types::commands::RaiseFeatureLevel;
-use raft_types::current::Command;
-use raft_types::{FeatureLevel, Record, SessionId};
+use raft_types::{Command, FeatureLevel, Record, SessionId};
 
 use super::*;
 use crate::consensus::log_id;
@@ -313,12 +312,7 @@ async fn many_rows_in_one_call_are_written_in_several_batches_and_all_arrive() {
             let seq = 4 + 2 * index;
             let commands = vec![
                 history::numbered(1, seq, seq, history::create_bucket(&name(index))),
-                history::numbered(
-                    1,
-                    seq + 1,
-                    seq,
-                    raft_types::current::Command::ProposeSettings(settings),
-                ),
+                history::numbered(1, seq + 1, seq, raft_types::Command::ProposeSettings(settings)),
             ];
             entry(1, index, 0, commands)
         });

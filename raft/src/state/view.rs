@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 use prost::Message;
 use raft_machine::queries::{self, Occupancy, StateDigest};
 use raft_machine::{Fault, ReadTables, StorageFault};
-use raft_types::current::Table;
+use raft_types::keys::Table;
 use raft_types::records::BackendRecord;
 use raft_types::{BackendId, BucketId};
 use rocksdb::Snapshot;

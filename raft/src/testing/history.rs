@@ -4,10 +4,9 @@ use bytes::Bytes;
 use raft_types::commands::{
     ActivateBackend, AttachBackend, BindCluster, BoundNode, CreateBucket, OpenEpoch, OpenSession,
 };
-use raft_types::current::{Command, Envelope, Proposal};
 use raft_types::{
-    BackendId, BackendName, BackendNonce, BootNonce, BucketName, ClusterId, DiskId, EncryptionDomain, NodeId,
-    PrincipalName, Record, SessionId,
+    BackendId, BackendName, BackendNonce, BootNonce, BucketName, ClusterId, Command, DiskId,
+    EncryptionDomain, Envelope, NodeId, PrincipalName, Proposal, Record, SessionId,
 };
 
 use super::name;

@@ -9,7 +9,7 @@ use futures_util::stream;
 use openraft::EntryPayload;
 use openraft::storage::RaftStateMachine;
 use raft_machine::{Cursor, ReadTables, queries};
-use raft_types::keys::{IdentityKey, TableKey};
+use raft_types::keys::{IdentityKey, RowKey};
 use raft_types::{Digest, FeatureLevel, NodeName, Record};
 
 use crate::consensus::{Entry, Proposal, log_id};

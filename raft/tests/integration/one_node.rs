@@ -10,9 +10,9 @@ use raft::{
     OpenOptions, ProposeError, Role, Session, SessionOptions, Store, View,
 };
 use raft_machine::{Effect, queries};
-use raft_types::commands::{Command, CreateBucket, SetVersioning};
+use raft_types::commands::{CreateBucket, SetVersioning};
 use raft_types::records::Versioning;
-use raft_types::{BucketId, BucketName, Digest, MillisUtc, NodeName, Outcome, PrincipalName};
+use raft_types::{BucketId, BucketName, Command, Digest, MillisUtc, NodeName, Outcome, PrincipalName};
 
 const RECOVERY: Duration = Duration::from_secs(30);
 

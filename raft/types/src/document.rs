@@ -1,15 +1,11 @@
 //! The bucket documents of the kinds that [`BucketDocument`](crate::records::BucketDocument) cannot hold.
 
-use bytes::Bytes;
-
+use crate::Feature;
 use crate::codec::record;
 use crate::digest::Digest;
-use crate::feature_level::feature::Feature;
 use crate::ids::{BucketId, VersionId};
-use crate::keys::row::{Row, row};
-use crate::keys::table::Table;
-use crate::keys::{KeyError, KeyPart, KeyReader};
-use crate::records::document_kind::DocumentKind;
+use crate::keys::{KeyError, KeyPart, KeyReader, row_key};
+use crate::records::DocumentKind;
 
 /// The kinds in `documents`, each with the feature that it needs.
 pub const KINDS: &[(DocumentKind, Feature)] = &[
@@ -29,7 +25,7 @@ impl KeyPart for DocumentKind {
     }
 }
 
-row! {
+row_key! {
     /// A document of a bucket.
     DocumentKey in Documents {
         /// Its kind.

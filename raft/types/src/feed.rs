@@ -1,14 +1,10 @@
 //! The change feed: one log of events per bucket, for its readers and its notification rules.
 
-use bytes::Bytes;
-
 use crate::codec::{choice, numbered, record};
 use crate::etag::ETag;
 use crate::history::Point;
 use crate::ids::{BucketId, VersionId};
-use crate::keys::row::{Row, row};
-use crate::keys::table::Table;
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::keys::row_key;
 use crate::names::ObjectKey;
 use crate::records::VersionName;
 use crate::time::MillisUtc;
@@ -20,7 +16,7 @@ pub const RETENTION: u64 = 24 * 60 * 60 * 1000;
 /// evicts them with [`FeedChange::Evict`].
 pub const MAX_BYTES: u64 = 64 << 20;
 
-row! {
+row_key! {
     /// The feed of a bucket. Events are recorded while this row exists.
     FeedKey in Feeds {
         /// The bucket.
@@ -28,7 +24,7 @@ row! {
     } holds FeedRecord
 }
 
-row! {
+row_key! {
     /// An event.
     FeedEventKey in FeedEvents {
         /// The bucket.
@@ -38,7 +34,7 @@ row! {
     } holds FeedEvent
 }
 
-row! {
+row_key! {
     /// Replaced notification rules, which still apply to the events of their time.
     FormerRulesKey in FormerRules {
         /// The bucket.
@@ -245,8 +241,8 @@ record! {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Record;
-    use crate::current::Command;
+    use crate::keys::RowKey;
+    use crate::{Command, Record};
 
     #[test]
     fn command_encoding_is_stable() {
@@ -265,9 +261,9 @@ mod tests {
     fn key_layout_is_stable() {
         let bucket = BucketId(1);
         let keys = [
-            FeedKey { bucket }.encode_key(),
-            FeedEventKey { bucket, number: 2 }.encode_key(),
-            FormerRulesKey { bucket, end: 3 }.encode_key(),
+            FeedKey { bucket }.to_bytes(),
+            FeedEventKey { bucket, number: 2 }.to_bytes(),
+            FormerRulesKey { bucket, end: 3 }.to_bytes(),
         ];
         let expected = [
             "780000000000000001",

@@ -5,7 +5,7 @@
 //!
 //! - [`ids`], [`names`], [`address`]: identifiers and locations;
 //! - [`records`]: row values; [`keys`]: row keys;
-//! - [`current`]: the commands that change the state, and their results;
+//! - [`commands`]: the commands that change the state; [`Outcome`]: their results;
 //! - [`feature_level`]: which features are enabled;
 //! - [`codec`]: the encoding; [`limits`]: limits that are part of the format.
 //!
@@ -15,7 +15,6 @@ pub mod address;
 pub mod checksum;
 pub mod codec;
 pub mod commands;
-pub mod current;
 #[doc(hidden)]
 pub mod document;
 pub mod feature_level;
@@ -45,7 +44,6 @@ pub mod teams;
 #[doc(hidden)]
 pub mod website;
 
-mod compat;
 mod digest;
 mod etag;
 mod key_part;
@@ -61,12 +59,12 @@ pub use commands::named_key;
 #[doc(hidden)]
 pub use commands::secrets;
 pub use commands::{Command, Envelope, Numbered, Proposal};
-pub use compat::{DeleteResult, Deletions, Outcome, Rejection};
 pub use digest::Digest;
 pub use etag::ETag;
-pub use feature_level::{Feature, FeatureLevel, FeatureV2, UnknownLevel};
+pub use feature_level::{Feature, FeatureLevel, UnknownLevel};
 pub use ids::*;
 pub use names::{BackendName, BucketName, InvalidName, NodeName, ObjectKey, PrincipalName};
-pub use outcome::{Committed, Gone, Refusal, Released, SettingsVerdict};
+pub use outcome::{Committed, DeleteResult, Deletions, Gone, Outcome, Refusal, Released, SettingsVerdict};
+pub use rejection::Rejection;
 pub use time::MillisUtc;
 pub use token::{InvalidToken, JoinToken};

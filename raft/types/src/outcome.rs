@@ -1,13 +1,12 @@
 use crate::checksum::Checksum;
-use crate::codec::{choice, extensible, numbered, record};
+use crate::codec::{choice, numbered, record};
 use crate::etag::ETag;
 use crate::ids::{BackendId, BucketId, EpochId, NodeId, SessionId, VersionId};
 use crate::records::{Counts, VersionName, Versioning};
 use crate::rejection::Rejection;
 use crate::time::MillisUtc;
 
-extensible! {
-    choice containing Deletions, Rejection;
+choice! {
     /// What became of a command. The same on every node, stored until its number is settled.
     pub enum Outcome {
         /// Applied; there is nothing more to say.
@@ -51,7 +50,6 @@ extensible! {
         /// What the session may spend beyond the usage that it has reported.
         140 => Granted(Box<Counts>),
     }
-    added {}
 }
 
 numbered! {

@@ -1,9 +1,8 @@
-use crate::codec::extensible;
+use crate::codec::choice;
 use crate::ids::{BackendId, BlobId, EpochId, NodeId, PartNumber, RowId, SessionId};
 use crate::names::{NodeName, PrincipalName};
 
-extensible! {
-    choice;
+choice! {
     /// Why a command did not happen. A deterministic answer, never a fault.
     pub enum Rejection {
         /// There is no such bucket, or not any more.
@@ -122,8 +121,7 @@ extensible! {
         182 => LockNeedsVersioning,
         /// The version's bytes are still at the store of an import or migration, where no lock protects them.
         183 => ExternalContent,
-    }
-    added {
+
         /// The bucket is a standby, which accepts only replicated writes.
         200 => Standby,
         /// Only a standby accepts replicated writes.

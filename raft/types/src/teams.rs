@@ -1,11 +1,7 @@
 //! Groups, named policies, and what managed users have of them. All three are *entities*, and share one record.
 
-use bytes::Bytes;
-
 use crate::codec::{numbered, record};
-use crate::keys::row::{Row, row};
-use crate::keys::table::Table;
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::keys::{KeyError, KeyPart, KeyReader, row_key};
 use crate::time::MillisUtc;
 
 /// The largest encoded [`PutEntity`].
@@ -53,7 +49,7 @@ impl KeyPart for EntityKind {
     }
 }
 
-row! {
+row_key! {
     /// A user, group or named policy.
     EntityKey in Entities {
         /// What it is.

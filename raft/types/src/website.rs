@@ -1,14 +1,10 @@
 //! The custom host names of websites.
 
-use bytes::Bytes;
-
 use crate::codec::record;
 use crate::ids::BucketId;
-use crate::keys::row::{Row, row};
-use crate::keys::table::Table;
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::keys::row_key;
 
-row! {
+row_key! {
     /// A host name that the operator has assigned. The row outlives its bucket.
     WebsiteHostKey in WebsiteHosts {
         /// In lower case, without a port.

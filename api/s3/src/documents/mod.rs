@@ -132,7 +132,7 @@ impl BucketDocuments {
     }
 
     /// The stored text of a document.
-    pub fn text(&self, kind: impl Into<raft_types::current::DocumentKind>) -> Option<&str> {
+    pub fn text(&self, kind: impl Into<raft_types::records::DocumentKind>) -> Option<&str> {
         let kind = kind.into();
         self.stored
             .iter()

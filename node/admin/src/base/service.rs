@@ -14,9 +14,8 @@ use node_storage::node_report::{NodeReport, read_refusals};
 use node_storage::replicas::{Backends, BlobReader};
 use raft::{Member, Overview, Report, View};
 use raft_machine::{ReadTables, queries};
-use raft_types::current::Feature;
 use raft_types::records::{BackendRecord, Identity, NodeRecord};
-use raft_types::{BackendId, BackendName, NodeId};
+use raft_types::{BackendId, BackendName, Feature, NodeId};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 

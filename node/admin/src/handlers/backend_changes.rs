@@ -13,10 +13,9 @@ use node_server::lifecycle::chain;
 use node_storage::jobs::request_recheck;
 use node_storage::replicas::AttachedBackend;
 use raft_machine::queries;
-use raft_types::BackendId;
 use raft_types::commands::{DrainBackend, SetBackendState};
-use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::records::{BackendCounters, BackendRecord, BackendState, DrainGoal};
+use raft_types::{BackendId, Command, Feature, Outcome, Rejection};
 use tokio::time::timeout;
 
 use crate::base::error::Error;

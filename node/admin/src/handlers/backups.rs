@@ -11,7 +11,7 @@ use node_common::audit;
 use node_config::BackupConfig;
 use node_server::lifecycle::chain;
 use raft_types::commands::{ControlJob, JobChange};
-use raft_types::current::{Command, Feature};
+use raft_types::{Command, Feature};
 
 use crate::base::error::Error;
 use crate::base::service::{AdminService, require};

@@ -6,8 +6,8 @@ use node_config::OidcSettings;
 use node_identity::grants::teams::check_cost;
 use raft::{Clock, SystemClock};
 use raft_machine::{queries, teams};
-use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::teams::{EntityKey, EntityKind, EntityRecord, NamedText, PutEntity};
+use raft_types::{Command, Feature, Outcome, Rejection};
 
 use crate::base::error::Error;
 use crate::base::service::{AdminService, require};

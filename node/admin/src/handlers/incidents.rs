@@ -3,9 +3,8 @@
 use api_admin::port::{Admin, Incident};
 use node_common::audit;
 use raft_machine::{ReadTables, queries};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::IncidentRecord;
-use raft_types::{RowId, commands, limits};
+use raft_types::{Command, Outcome, Rejection, RowId, commands, limits};
 
 use crate::base::error::Error;
 use crate::base::service::AdminService;

@@ -8,9 +8,8 @@ use node_storage::jobs::{AfterRecovery, HELD_AFTER_RECOVERY, JobId};
 use node_storage::node_report::JobReport;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::JobChange;
-use raft_types::current::{Feature, Outcome};
 use raft_types::records::BackendState;
-use raft_types::{BackendId, NodeId};
+use raft_types::{BackendId, Feature, NodeId, Outcome};
 
 use crate::base::error::Error;
 use crate::base::service::{AdminService, by_node, name_of, require};

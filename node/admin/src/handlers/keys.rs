@@ -17,10 +17,9 @@ use node_storage::jobs::{JobId, Progress};
 use node_storage::keys::{BucketKeyState, BucketKeys, KeysError, Rotation};
 use node_storage::node_report::{About, LIVE_WITHIN};
 use raft_machine::{ReadTables, history, queries, secrets};
-use raft_types::current::Feature;
 use raft_types::records::BucketRecord;
 use raft_types::secrets::Credential;
-use raft_types::{BucketId, BucketName};
+use raft_types::{BucketId, BucketName, Feature};
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;

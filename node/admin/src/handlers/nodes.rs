@@ -12,9 +12,8 @@ use node_common::audit;
 use raft::{MemberRole, TransferError};
 use raft_machine::queries;
 use raft_types::commands::{self, RetireNode, RevokeToken, SetNodeVote};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::VoteWish;
-use raft_types::{JoinToken, NodeId, NodeName, TokenId};
+use raft_types::{Command, JoinToken, NodeId, NodeName, Outcome, Rejection, TokenId};
 use tokio::time::Instant;
 
 use crate::base::error::Error;

@@ -17,10 +17,9 @@ use node_storage::replicas::{Backends, Depth, Verification};
 use raft::View;
 use raft_machine::queries::{self, PieceSpan};
 use raft_machine::{ReadTables, public_ids};
-use raft_types::BackendId;
 use raft_types::commands::CordonBackend;
-use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{BackendRecord, BackendState, BlobRecord, Counts, ReplicaState, VersionName};
+use raft_types::{BackendId, Command, Feature, Outcome};
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;

@@ -3,8 +3,7 @@
 use api_admin::port::{Admin, Quarantine};
 use node_common::audit;
 use raft_machine::{ReadTables, queries};
-use raft_types::current::{Command, Feature, Outcome};
-use raft_types::{IncarnationCounter, commands};
+use raft_types::{Command, Feature, IncarnationCounter, Outcome, commands};
 
 use crate::base::error::Error;
 use crate::base::service::AdminService;

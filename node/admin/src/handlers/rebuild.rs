@@ -5,8 +5,8 @@ use node_common::audit;
 use node_common::findings::{self, Code};
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{AcceptRebuild, ForgetRebuild};
-use raft_types::current::{Command, Outcome};
 use raft_types::records::FindingKind;
+use raft_types::{Command, Outcome};
 
 use crate::base::error::Error;
 use crate::base::service::AdminService;

@@ -10,9 +10,8 @@ use node_server::lifecycle::chain;
 use node_storage::node_report::NodeReport;
 use raft_machine::queries;
 use raft_types::commands::RaiseFeatureLevel;
-use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::records::NodeRecord;
-use raft_types::{FeatureLevel, NodeId, SessionId};
+use raft_types::{Command, Feature, FeatureLevel, NodeId, Outcome, Rejection, SessionId};
 use tokio::time::{Instant, sleep};
 
 use crate::LOOK_EVERY;

@@ -15,7 +15,7 @@ use node_storage::node_report::{ACTIVITY_INTERVAL_MS, ACTIVITY_INTERVALS};
 use node_storage::replicas::StoragePolicy;
 use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
-use raft_types::current::Feature;
+use raft_types::Feature;
 use raft_types::records::{BackendState, Counts, Limit, Resource, Subject, UsageRecord};
 use tonic::{Request, Response, Status};
 

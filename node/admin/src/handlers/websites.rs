@@ -11,9 +11,9 @@ use node_identity::grants::names::access_documents;
 use node_storage::objects::default_key_name;
 use raft::View;
 use raft_machine::{Fault, queries};
-use raft_types::BucketId;
-use raft_types::current::{Command, DocumentKind, Feature};
+use raft_types::records::DocumentKind;
 use raft_types::website::AssignHost;
+use raft_types::{BucketId, Command, Feature};
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;

@@ -9,9 +9,8 @@ use node_storage::objects::{Access, ReadGranted};
 use node_storage::testing::{Options, World};
 use raft_machine::queries;
 use raft_types::commands::CreateBucket;
-use raft_types::current::Command;
 use raft_types::records::{BucketDocumentKind, BucketRecord, Versioning};
-use raft_types::{BucketName, PrincipalName};
+use raft_types::{BucketName, Command, PrincipalName};
 
 use super::{admin_service, file};
 use crate::AdminService;

@@ -15,10 +15,9 @@ use node_storage::replicas::{ListedBackend, was_removed};
 use node_storage::testing::{Options, World, bytes};
 use raft::{Clock, SystemClock};
 use raft_machine::queries;
-use raft_types::NodeId;
 use raft_types::commands::SetBackendState;
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{BackendState, Limit, Resource, StorageClass};
+use raft_types::{Command, NodeId, Outcome};
 
 use super::findings::{finds, shows};
 use super::status::received;

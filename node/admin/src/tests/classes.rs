@@ -12,8 +12,8 @@ use node_storage::jobs::JobId;
 use node_storage::node_report::About;
 use node_storage::testing::{Options, World, bytes};
 use raft_machine::queries;
+use raft_types::Command;
 use raft_types::commands::MarkSuspect;
-use raft_types::current::Command;
 use raft_types::records::{BackendState, StorageClass};
 
 use super::findings::shows;

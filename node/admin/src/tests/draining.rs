@@ -11,8 +11,8 @@ use node_storage::testing::{Fate, Options, TestBody, World, bytes, until};
 use raft_machine::invariants::violations;
 use raft_machine::queries;
 use raft_types::commands::{MarkSuspect, RemoveReplica};
-use raft_types::current::{Command, Outcome};
 use raft_types::records::BackendState;
+use raft_types::{Command, Outcome};
 
 use super::admin_service;
 use super::findings::shows;

@@ -14,11 +14,10 @@ use node_storage::testing::{Options, TestBody, World, bytes};
 use prost::Message;
 use raft::View;
 use raft_machine::{job_rows, queries};
-use raft_types::IncarnationCounter;
 use raft_types::commands::EndQuarantine;
-use raft_types::current::Command;
 use raft_types::records::BackendState;
 use raft_types::rules::JobRow;
+use raft_types::{Command, IncarnationCounter};
 
 use super::admin_service;
 use super::status::{assess, of, received, seat};

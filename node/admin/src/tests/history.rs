@@ -8,13 +8,12 @@ use api_s3::documents::{acl_document, canned_acl};
 use api_s3::port::Versioning;
 use node_storage::objects::history::KeyVersions;
 use node_storage::testing::{Options, TestBody, World, bytes};
-use raft_types::BucketId;
 use raft_types::commands::{BucketTarget, ConfigureBucket};
-use raft_types::current::{Command, Outcome};
 use raft_types::document::PutDocument;
 use raft_types::named_key::KeyName;
 use raft_types::records::{BucketDocument, BucketDocumentKind};
 use raft_types::replication::ReplicationChange;
+use raft_types::{BucketId, Command, Outcome};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tonic::{Request, Response, Status};
@@ -320,19 +319,19 @@ async fn plan_names_the_rules_that_send_objects_away() {
     let disabled = enabled.replace("Enabled", "Disabled");
     for (kind, text, words, warns) in [
         (
-            raft_types::current::DocumentKind::Notification,
+            raft_types::records::DocumentKind::Notification,
             events.to_owned(),
             "target hook",
             true,
         ),
         (
-            raft_types::current::DocumentKind::Replication,
+            raft_types::records::DocumentKind::Replication,
             enabled,
             "replication rules",
             true,
         ),
         (
-            raft_types::current::DocumentKind::Replication,
+            raft_types::records::DocumentKind::Replication,
             disabled,
             "replication rules",
             false,

@@ -9,8 +9,9 @@ use node_cluster::warnings::collect;
 use node_common::targets::TargetKind;
 use node_storage::testing::World;
 use raft_machine::queries;
-use raft_types::current::{Command, DocumentKind, Outcome};
 use raft_types::document::PutDocument;
+use raft_types::records::DocumentKind;
+use raft_types::{Command, Outcome};
 use serde_json::json;
 use tonic::Code;
 

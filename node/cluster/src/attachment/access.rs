@@ -17,8 +17,7 @@ use node_storage::jobs::RemoteWorkers;
 use parking_lot::Mutex;
 use raft::PeerStream;
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::current::Feature;
-use raft_types::{BackendName, NodeName};
+use raft_types::{BackendName, Feature, NodeName};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::attachment::write_probes::WriteProbes;

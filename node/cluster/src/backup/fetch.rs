@@ -12,9 +12,8 @@ use node_server::lifecycle::{AssembleError as Error, chain};
 use node_storage::replicas::markers::Conflict;
 use raft::{RollForward, Store};
 use raft_machine::queries;
-use raft_types::current::Proposal;
 use raft_types::records::BackendState;
-use raft_types::{BackendName, IncarnationCounter, MillisUtc};
+use raft_types::{BackendName, IncarnationCounter, MillisUtc, Proposal};
 use tempfile::{NamedTempFile, TempDir};
 
 use super::archive::{self, CopyFault};

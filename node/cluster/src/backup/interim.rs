@@ -11,8 +11,7 @@ use node_server::lifecycle::{AssembleError as Error, chain};
 use node_storage::replicas::AttachedBackend;
 use raft_machine::{Fault, queries};
 use raft_time::Age as _;
-use raft_types::BackendId;
-use raft_types::current::Feature;
+use raft_types::{BackendId, Feature};
 
 use super::archive::{Kind, Name};
 use super::budget::{after_file, file_cost, interim_spacing, is_reached};

@@ -22,9 +22,8 @@ use prost::Message;
 use raft::{ExecuteError, LogSegment, View};
 use raft_machine::{Fault, queries};
 use raft_time::{Age as _, ExponentialBackoff, spawn_blocking};
-use raft_types::BackendId;
-use raft_types::current::Feature;
 use raft_types::records::Identity;
+use raft_types::{BackendId, Feature};
 use tokio::sync::{Mutex, oneshot};
 
 use super::Backup;

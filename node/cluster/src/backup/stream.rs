@@ -12,7 +12,7 @@ use node_crypto::ClusterSecret;
 use node_storage::metadata::Metadata;
 use raft::{CopyAbout, ExecuteError};
 use raft_types::commands::{BeginBackup, CompleteBackup};
-use raft_types::current::{Command, Outcome};
+use raft_types::{Command, Outcome};
 use tokio::sync::mpsc;
 
 use super::seal::SealedPieces;

@@ -8,8 +8,8 @@ use node_storage::metadata::Metadata;
 use prost::Message;
 use raft::LogSegment;
 use raft_types::commands::{ControlJob, JobChange};
-use raft_types::current::{Command, Proposal};
 use raft_types::records::Identity;
+use raft_types::{Command, Proposal};
 
 use super::archive::FILE_BYTES;
 

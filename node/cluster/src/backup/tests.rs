@@ -268,9 +268,9 @@ async fn ending_quarantine_deletes_data_unknown_to_the_backup() {
     };
     let ended = new
         .metadata
-        .execute(raft_types::current::Command::EndQuarantine(end))
+        .execute(raft_types::Command::EndQuarantine(end))
         .await;
-    assert_eq!(ended.unwrap(), raft_types::current::Outcome::Done);
+    assert_eq!(ended.unwrap(), raft_types::Outcome::Done);
     sweep().await;
     assert_eq!(new.attempts_on(0).len(), 2);
     assert_eq!(new.get("kept").await.unwrap(), bytes(1, 5_000));
@@ -492,7 +492,7 @@ async fn an_unreadable_backup_is_reported_until_it_is_read_back() {
         fault: Fault::FailBefore(|| node_backend::ErrorKind::Denied),
     });
     for is_unreadable in [true, false] {
-        let run = raft_types::current::Command::ControlJob(ControlJob {
+        let run = raft_types::Command::ControlJob(ControlJob {
             job: position::JOB.to_owned(),
             change: JobChange::Run,
         });

@@ -4,11 +4,10 @@ use node_config::{ClusterSettings, FileEdit};
 use node_crypto::{Purpose, SEALED_OVERHEAD};
 use raft_machine::secrets::{last_settings_file, settings_file};
 use raft_machine::{Fault, queries};
-use raft_types::Digest;
-use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::limits::SETTINGS_SIZE;
 use raft_types::records::SettingsRecord;
 use raft_types::secrets::{ChangeSecrets, ReportFile, SettingsFile};
+use raft_types::{Command, Digest, Feature, Outcome, Rejection};
 
 use super::agreement::{Agreement, Load, SettingsError};
 use super::file_users::{AdmittedUsers, FileVersions, HeldUsers};

@@ -20,10 +20,9 @@ use parking_lot::Mutex;
 use raft::{ExecuteError, View};
 use raft_machine::{Fault, pair, queries};
 use raft_types::commands::{ProposeSettings, SettingsProposal};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::SettingsRecord;
-use raft_types::{BackendName, Digest, NodeId, SettingsVerdict};
+use raft_types::{BackendName, Command, Digest, NodeId, Outcome, Rejection, SettingsVerdict};
 
 use crate::settings::buckets::{self, BucketsError};
 use crate::settings::role_stamps;

@@ -4,9 +4,8 @@ use node_config::{BucketSettings, ClusterSettings, OPERATOR};
 use node_storage::metadata::Metadata;
 use raft::ExecuteError;
 use raft_machine::{Fault, queries};
-use raft_types::commands::CreateBucket;
-use raft_types::current::{Batch, Command, Outcome, Rejection};
-use raft_types::{BucketName, PrincipalName};
+use raft_types::commands::{Batch, CreateBucket};
+use raft_types::{BucketName, Command, Outcome, PrincipalName, Rejection};
 
 /// Why a configured bucket does not exist.
 #[derive(Debug, thiserror::Error)]

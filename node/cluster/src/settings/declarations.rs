@@ -7,8 +7,8 @@ use node_storage::objects::AccessPolicy;
 use raft::View;
 use raft_machine::{Fault, queries};
 use raft_types::commands::{DeclaredBucket, ProposeDeclarations, ProposeSettings};
-use raft_types::current::{Command, Feature};
 use raft_types::records::{BucketDocument, BucketDocumentKind, Versioning};
+use raft_types::{Command, Feature};
 
 use super::agreement::{Agreement, SettingsError};
 use super::role_stamps;

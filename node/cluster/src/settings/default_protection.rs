@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use node_config::{BackupConfig, ClusterSettings};
 use raft::View;
 use raft_machine::{Fault, queries};
-use raft_types::current::Feature;
+use raft_types::Feature;
 
 use super::agreement::{Agreement, SettingsError, open};
 

@@ -11,10 +11,9 @@ use node_crypto::Purpose;
 use node_identity::grants::names;
 use raft::View;
 use raft_machine::{Fault, pair, queries, secrets};
-use raft_types::current::Command;
 use raft_types::pair::catalog::{Entry, UserEntry};
 use raft_types::records::{FormerNameRecord, NameKind, UserRecord};
-use raft_types::{Digest, PrincipalName, Record};
+use raft_types::{Command, Digest, PrincipalName, Record};
 use serde_json::{Value as Json, json};
 
 use super::agreement::{Agreement, Load, SettingsError};

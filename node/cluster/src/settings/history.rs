@@ -4,8 +4,8 @@ use node_common::human::span;
 use node_config::ClusterSettings;
 use node_storage::metadata::Metadata;
 use raft_machine::{history, queries};
-use raft_types::current::{Command, Feature};
 use raft_types::history::{HistoryChange, HistoryKey, Window};
+use raft_types::{Command, Feature};
 
 use crate::settings::agreement::SettingsError;
 

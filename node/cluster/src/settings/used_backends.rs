@@ -7,9 +7,8 @@ use std::fmt;
 
 use node_config::ClusterSettings;
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::BackendName;
-use raft_types::current::Feature;
 use raft_types::records::BackendState;
+use raft_types::{BackendName, Feature};
 
 /// The backends that hold data but are missing from the settings. Never empty.
 #[derive(Debug, Clone, PartialEq, Eq)]

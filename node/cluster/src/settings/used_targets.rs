@@ -6,8 +6,7 @@ use api_s3::documents::notification::NotificationRules;
 use api_s3::documents::replication::ReplicationRules;
 use node_common::targets::{Destination, Target};
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::current::DocumentKind;
-use raft_types::records::BucketRecord;
+use raft_types::records::{BucketRecord, DocumentKind};
 
 const NAMED_BUCKETS: usize = 5;
 

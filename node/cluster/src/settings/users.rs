@@ -12,11 +12,10 @@ use node_crypto::Purpose;
 use node_identity::grants::end_disabled_sessions;
 use raft::View;
 use raft_machine::{Fault, queries, secrets, teams};
-use raft_types::commands::PutUser;
-use raft_types::current::{Batch, Command, Feature, Outcome, Rejection};
+use raft_types::commands::{Batch, PutUser};
 use raft_types::records::{AccessKeyRecord, UserRecord};
 use raft_types::teams::EntityKind;
-use raft_types::{MillisUtc, PrincipalName};
+use raft_types::{Command, Feature, MillisUtc, Outcome, PrincipalName, Rejection};
 use serde_json::Value as Json;
 
 use super::agreement::{Agreement, SettingsError};

@@ -2,8 +2,8 @@
 
 use raft_machine::queries;
 use raft_types::commands::{BucketTarget, ConfigureBucket};
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{BucketDocument, BucketDocumentKind};
+use raft_types::{Command, Outcome};
 
 use super::*;
 

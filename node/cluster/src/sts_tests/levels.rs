@@ -3,8 +3,7 @@
 use node_config::Loader;
 use node_server::lifecycle::chain;
 use raft_types::commands::CreateBucket;
-use raft_types::current::Command;
-use raft_types::{BucketName, PrincipalName};
+use raft_types::{BucketName, Command, PrincipalName};
 
 use super::*;
 

@@ -28,8 +28,7 @@ mod targets;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
-use raft_types::InvalidName;
-use raft_types::current::Feature;
+use raft_types::{Feature, InvalidName};
 
 use crate::problem::{Problem, Warning};
 use crate::render::document::document;

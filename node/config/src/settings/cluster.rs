@@ -12,8 +12,7 @@ use node_common::{
 };
 use node_planner::RoutingStrategy;
 use raft_types::commands::DeclaredBucket;
-use raft_types::current::Feature;
-use raft_types::{BackendName, BucketName};
+use raft_types::{BackendName, BucketName, Feature};
 
 use crate::render::statement::Statement;
 use crate::settings::former::FormerSettings;

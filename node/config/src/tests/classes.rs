@@ -1,6 +1,6 @@
 //! Storage classes and compression.
 
-use raft_types::FeatureV2;
+use raft_types::Feature;
 use raft_types::records::{Coding, StorageClass};
 
 use super::{load, problems, warnings};
@@ -22,7 +22,7 @@ fn every_class_can_be_coded() {
         assert_eq!(definition.coding, Some(Coding { data: 2, parity: 1 }));
         assert_eq!(definition.min_size, 4 << 20);
         assert_eq!(settings.largest_factor(), 2);
-        assert_eq!(settings.features_v2(), [FeatureV2::StorageClasses]);
+        assert_eq!(settings.features_v2(), [Feature::StorageClasses]);
     }
 }
 
@@ -85,7 +85,7 @@ fn buckets_override_the_defaults() {
 fn default_compression_needs_no_level() {
     let features = |yaml: &str| super::minimal(yaml).config.cluster.features_v2();
     assert!(features("compression: {enabled: false, min_size: 4096}").is_empty());
-    assert_eq!(features("compression: {level: best}"), [FeatureV2::Compression]);
+    assert_eq!(features("compression: {level: best}"), [Feature::Compression]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Scoped keys, and the declared configuration of buckets.
 
 use api_s3::documents::BucketDocuments;
-use raft_types::FeatureV2;
+use raft_types::Feature;
 use raft_types::records::MetadataPair;
 
 use super::*;
@@ -122,7 +122,7 @@ fn each_key_needs_level_6() {
         scoped.as_str(),
     ] {
         let settings = minimal(&bucket(keys)).config.cluster;
-        assert_eq!(settings.features_v2(), [FeatureV2::Declarations], "{keys}");
+        assert_eq!(settings.features_v2(), [Feature::Declarations], "{keys}");
     }
     let plain = minimal(&bucket(&format!("credentials: [{{{KEY}}}]")));
     assert!(plain.config.cluster.features_v2().is_empty());

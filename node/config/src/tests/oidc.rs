@@ -1,6 +1,6 @@
 //! Issuers, roles and claim conditions.
 
-use raft_types::FeatureV2;
+use raft_types::Feature;
 use serde_json::json;
 
 use super::{minimal, problems_beside_minimal};
@@ -75,7 +75,7 @@ fn client_secret_is_redacted_and_kept() {
 fn even_an_empty_list_needs_level_6() {
     let features = |yaml: &str| minimal(yaml).config.cluster.features_v2();
     assert!(features("").is_empty());
-    assert_eq!(features("oidc: {roles: []}"), [FeatureV2::SingleSignOn]);
+    assert_eq!(features("oidc: {roles: []}"), [Feature::SingleSignOn]);
 }
 
 #[test]

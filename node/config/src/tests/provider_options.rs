@@ -1,6 +1,6 @@
 //! The newer options of s3-orchestrator, free allowances, and the feature level that they need.
 
-use raft_types::current::Feature;
+use raft_types::Feature;
 
 use super::budgets::backend;
 use super::*;

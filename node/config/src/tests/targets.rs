@@ -1,9 +1,8 @@
 //! Validation, redaction and grants of `targets`.
 
 use node_common::targets::Destination;
-use raft_types::current::Feature;
 use raft_types::records::{BucketRecord, Versioning};
-use raft_types::{BucketName, MillisUtc, PrincipalName};
+use raft_types::{BucketName, Feature, MillisUtc, PrincipalName};
 
 use super::{load, problems_beside_minimal};
 use crate::ClusterSettings;

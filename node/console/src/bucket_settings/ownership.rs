@@ -9,7 +9,7 @@ use node_common::human::bytes;
 use node_config::{OPERATOR, format_size, parse_size};
 use node_storage::objects::may_use;
 use raft_machine::queries;
-use raft_types::current::Feature;
+use raft_types::Feature;
 use serde_json::{Value, json};
 
 use super::BucketView;

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use node_admin::handlers::websites::describe;
 use node_storage::objects::{may_have_lost_website, website_revision};
 use raft_machine::queries;
-use raft_types::current::DocumentKind;
+use raft_types::records::DocumentKind;
 
 use super::{BucketView, not_set};
 use crate::context::ConsoleContext;

@@ -23,9 +23,8 @@ use node_storage::objects::{AccessPolicy, policy_for};
 use raft::{Clock, SystemClock, View};
 use raft_machine::queries;
 use raft_time::WallTime;
-use raft_types::MillisUtc;
 use raft_types::commands::LogOut;
-use raft_types::current::{Command, Feature, Outcome};
+use raft_types::{Command, Feature, MillisUtc, Outcome};
 use serde::{Deserialize, Serialize};
 
 use super::ConsoleContext;

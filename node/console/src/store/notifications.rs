@@ -5,7 +5,7 @@ use api_s3::port::{BucketName, Error, ObjectGateway, Resource, current};
 use http::Method;
 use node_storage::objects::DeliveryStatus;
 use raft_machine::queries;
-use raft_types::current::DocumentKind;
+use raft_types::records::DocumentKind;
 
 use super::Store;
 

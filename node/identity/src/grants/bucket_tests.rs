@@ -7,7 +7,7 @@ use bytes::Bytes;
 use node_config::{ClusterSettings, Loader, OPERATOR};
 use node_storage::objects::{AccessPolicy, UsableBucket, owned_bucket, usable_bucket};
 use raft_machine::{MemoryTables, ReadTables};
-use raft_types::keys::{BucketKey, BucketNameKey, TableKey};
+use raft_types::keys::{BucketKey, BucketNameKey, RowKey};
 use raft_types::records::{BucketNameRecord, BucketRecord, Versioning};
 use raft_types::{BucketId, MillisUtc, PrincipalName, Record};
 

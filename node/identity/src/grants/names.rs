@@ -13,9 +13,8 @@ use node_storage::objects::AccessPolicy;
 use raft::{ExecuteError, View};
 use raft_machine::{Fault, ReadTables, history, named_keys, queries};
 use raft_types::commands::PutFormerName;
-use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{BucketDocumentKind, BucketRecord, FormerNameRecord, Grantee, NameKind};
-use raft_types::{BucketId, BucketName};
+use raft_types::{BucketId, BucketName, Command, Feature, Outcome};
 
 use super::{Grants, Teams, includes};
 

@@ -6,10 +6,9 @@ use node_server::lifecycle::AssembleError;
 use node_storage::metadata::Metadata;
 use node_storage::objects::AccessPolicy;
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::PrincipalName;
 use raft_types::commands::PutPerson;
-use raft_types::current::{Command, Feature};
 use raft_types::records::PersonRecord;
+use raft_types::{Command, Feature, PrincipalName};
 
 use super::oidc_settings;
 use super::sessions::{MAX_ROLES, shortened};

@@ -10,8 +10,7 @@ use node_common::audit;
 use node_config::{IssuerSettings, OidcSettings};
 use node_storage::objects::{AccessPolicy, Gateway, SessionRequest, WebIdentity};
 use raft_machine::queries;
-use raft_types::FeatureLevel;
-use raft_types::current::Feature;
+use raft_types::{Feature, FeatureLevel};
 
 use crate::grants::{oidc_settings, people};
 use crate::oidc::{Identity, OidcError, Providers, claimed_issuer};

@@ -9,10 +9,9 @@ use raft_machine::apply::RecoveryStep;
 use raft_machine::queries::{self, EpochState, Lookup};
 use raft_machine::{Fault, ReadTables, history};
 use raft_types::commands::{AddReplica, Adopt, MarkSuspect, NewBlob, NewReplica, NewShard};
-use raft_types::current::Rejection;
 use raft_types::keys::Table;
 use raft_types::records::{BlobRecord, Content, Frame, ObjectRecord, Replica, ReplicaState, Suite};
-use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, IncarnationCounter, MillisUtc};
+use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, IncarnationCounter, MillisUtc, Rejection};
 
 use super::catalog::{Catalog, Listed};
 use super::draft::Draft;

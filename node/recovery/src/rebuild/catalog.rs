@@ -18,7 +18,7 @@ use node_crypto::footer::FooterFacts;
 use prost::Message;
 use raft::Scratch;
 use raft_types::commands::{NewBlob, NewShard};
-use raft_types::keys::{GarbageKey, TableKey, TransferKey};
+use raft_types::keys::{GarbageKey, RowKey, TransferKey};
 use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, PhysicalKey, Record, limits};
 
 use super::inspect::Inspected;

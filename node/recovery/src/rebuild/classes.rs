@@ -10,9 +10,8 @@ use raft_machine::Fault;
 use raft_machine::apply::RecoveryStep;
 use raft_machine::queries::{self, VersionStart};
 use raft_types::commands::{ExpireTarget, SetClass};
-use raft_types::current::Feature;
 use raft_types::records::{Coding, ObjectRecord, ReplicaState, StorageClass, VersionEntry};
-use raft_types::{BackendId, BlobId, BucketName};
+use raft_types::{BackendId, BlobId, BucketName, Feature};
 
 use super::RebuildError;
 use super::backup::{Backup, blobs_of};

@@ -8,10 +8,9 @@ use raft::{NewLife, Rebuilding, View};
 use raft_machine::apply::{RecoveryStep, Revocation};
 use raft_machine::queries;
 use raft_types::commands::{Adopt, NewFinding, Release};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::history::{ChangeHistory, HistoryChange};
 use raft_types::records::{FindingKind, FindingRecord, Replica, ReplicaState};
-use raft_types::{BackendId, BucketId, Incarnation};
+use raft_types::{BackendId, BucketId, Feature, Incarnation, Outcome, Rejection};
 
 use super::classes::ordinary_backends;
 use super::{RebuildError, Remains};

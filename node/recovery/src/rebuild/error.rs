@@ -2,8 +2,7 @@
 
 use node_crypto::keys::{KeyringError, ProviderError};
 use raft_machine::Fault;
-use raft_types::current::Rejection;
-use raft_types::{BackendName, ClusterId, InvalidName};
+use raft_types::{BackendName, ClusterId, InvalidName, Rejection};
 
 use crate::incarnation::NewLifeError;
 

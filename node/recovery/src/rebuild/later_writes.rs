@@ -7,9 +7,8 @@ use node_server::lifecycle::AssembleError as Error;
 use raft::View;
 use raft_machine::Fault;
 use raft_machine::queries::{self, Lookup};
-use raft_types::current::{Command, Proposal};
 use raft_types::records::{FindingKind, FindingRecord, VersionName};
-use raft_types::{BucketId, ObjectKey};
+use raft_types::{BucketId, Command, ObjectKey, Proposal};
 
 use super::RebuildError;
 use super::draft::Draft;

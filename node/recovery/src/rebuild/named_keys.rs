@@ -7,12 +7,11 @@ use node_storage::keys::{WrappedBucketKey, named_keys_of};
 use raft::View;
 use raft_machine::apply::{RecoveryStep, Undelete};
 use raft_machine::{history, named_keys, queries};
-use raft_types::BucketId;
-use raft_types::current::Feature;
 use raft_types::keys::KeyVersionKey;
 use raft_types::named_key::NamedKeyState::{Destroyed, Disabled, Enabled, Scheduled};
 use raft_types::named_key::{KeyName, NamedKeyRecord, SECRETS};
 use raft_types::records::{self, FindingKind, FindingRecord, KeyRecord};
+use raft_types::{BucketId, Feature};
 
 use super::RebuildError;
 use super::draft::Draft;

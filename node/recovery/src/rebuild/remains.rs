@@ -7,8 +7,7 @@ use node_crypto::keys::KeyringContents;
 use raft::CopyAbout;
 use raft_machine::queries;
 use raft_types::commands::{Adopt, BeginRebuild};
-use raft_types::current::Feature;
-use raft_types::{BackendId, BackendName, ClusterId, EncryptionDomain, FeatureLevel, Incarnation};
+use raft_types::{BackendId, BackendName, ClusterId, EncryptionDomain, Feature, FeatureLevel, Incarnation};
 
 use super::draft::Draft;
 use super::keyrings::newest_keyring;

@@ -13,9 +13,8 @@ use node_storage::replicas::StoragePolicy;
 use raft_machine::{history, queries};
 use raft_types::checksum::Crc64;
 use raft_types::commands::{NewBlob, NewReplica, NewShard};
-use raft_types::current::Feature;
 use raft_types::records::{FindingKind, FindingRecord};
-use raft_types::{BucketId, BucketName};
+use raft_types::{BucketId, BucketName, Feature};
 
 use super::backup::{AttemptInBackup, Backup, listed_replica};
 use super::catalog::{Catalog, Listed};

@@ -10,9 +10,8 @@ use raft_machine::apply::RecoveryStep;
 use raft_machine::queries;
 use raft_types::checksum::Crc64;
 use raft_types::commands::{AddShards, NewBlob, NewShard};
-use raft_types::current::{Feature, Rejection};
 use raft_types::records::{BlobRecord, Coding, Frame, Replica, ReplicaState, Shard};
-use raft_types::{BackendId, BlobId, limits};
+use raft_types::{BackendId, BlobId, Feature, Rejection, limits};
 
 use super::RebuildError;
 use super::backup::listed_replica;

@@ -13,9 +13,8 @@ use raft_machine::apply::RecoveryStep;
 use raft_machine::queries::{self, Lookup};
 use raft_types::checksum::ChecksumScope;
 use raft_types::commands::{Adopt, AdoptBucket, CreateUpload, NewObject, UploadTarget};
-use raft_types::current::{Feature, Rejection};
 use raft_types::records::{BucketLock, FindingKind, FindingRecord, StorageClass, VersionName, Versioning};
-use raft_types::{BlobId, BucketId, limits};
+use raft_types::{BlobId, BucketId, Feature, Rejection, limits};
 
 use super::backup::blobs_of;
 use super::classes::Classes;

@@ -5,7 +5,7 @@ use raft_machine::apply::Revocation;
 use raft_machine::queries::{self, VersionStart};
 use raft_machine::{Fault, StorageFault, history};
 use raft_types::commands::{Acl, ChangeObject, ObjectChange};
-use raft_types::current::Table;
+use raft_types::keys::Table;
 use raft_types::records::{AclGrant, BucketRecord, ObjectRecord, VersionEntry};
 use raft_types::{BucketId, BucketName, PrincipalName};
 

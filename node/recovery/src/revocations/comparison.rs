@@ -8,7 +8,7 @@ use node_crypto::ClusterSecret;
 use raft::View;
 use raft_machine::apply::{RecoveryStep, Revocation};
 use raft_machine::{Fault, queries};
-use raft_types::current::Table;
+use raft_types::keys::Table;
 use raft_types::rules::recovery::{Carried, OnRestore};
 
 use super::branch_point::BranchPoint;

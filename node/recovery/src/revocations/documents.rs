@@ -6,11 +6,11 @@ use node_storage::objects::{UNRECORDED_WEBSITE_ADVICE, default_key_name};
 use raft::View;
 use raft_machine::apply::Revocation;
 use raft_machine::{Fault, history, queries};
-use raft_types::BucketId;
-use raft_types::current::{DocumentKind, Feature, Table};
-use raft_types::records::{BucketDocument, BucketRecord};
+use raft_types::keys::Table;
+use raft_types::records::{BucketDocument, BucketRecord, DocumentKind};
 use raft_types::rules::dropped_with_owner;
 use raft_types::rules::recovery::DocumentOnRestore;
+use raft_types::{BucketId, Feature};
 
 use super::comparison::StateComparison;
 use crate::rebuild::RebuildError;

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use node_identity::narrowing::{RESTORED_DENIES, dropped_rights, merge};
 use raft_machine::apply::Revocation;
 use raft_machine::{queries, teams};
-use raft_types::current::{Feature, Table};
+use raft_types::Feature;
+use raft_types::keys::Table;
 use raft_types::teams::{EntityKey, EntityKind};
 
 use super::comparison::StateComparison;

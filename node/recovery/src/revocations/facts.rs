@@ -8,10 +8,9 @@ use node_identity::grants::key_status;
 use node_storage::jobs::JobId;
 use raft::View;
 use raft_machine::{Cursor, Fault, ReadTables, StorageFault, history, named_keys, queries};
-use raft_types::current::{DocumentKind, Row};
 use raft_types::history::Window;
-use raft_types::keys::{FormerNameKey, KeyRange, UsageKey};
-use raft_types::records::{BucketRecord, NameKind, Versioning};
+use raft_types::keys::{FormerNameKey, KeyRange, RowKey, UsageKey};
+use raft_types::records::{BucketRecord, DocumentKind, NameKind, Versioning};
 use raft_types::{BucketId, Record};
 
 use super::documents;
@@ -339,13 +338,13 @@ fn lowercase(variant: impl Debug) -> String {
     format!("{variant:?}").to_lowercase()
 }
 
-fn all_rows<K: Row>(view: &View) -> Result<Vec<(K, K::Record)>, StorageFault> {
-    let table = K::table();
+fn all_rows<K: RowKey>(view: &View) -> Result<Vec<(K, K::Record)>, StorageFault> {
+    let table = K::TABLE;
     let range = KeyRange::of_table(table);
     let mut cursor = view.cursor(&range.lower, &range.upper)?;
     let mut rows = Vec::new();
     while let Some((key, value)) = cursor.entry() {
-        let key = K::decode_key(key).map_err(|error| StorageFault::new(table.name(), error))?;
+        let key = K::parse(key).map_err(|error| StorageFault::new(table.name(), error))?;
         let record = K::Record::decode(Bytes::copy_from_slice(value));
         rows.push((
             key,

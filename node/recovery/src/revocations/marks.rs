@@ -9,7 +9,7 @@ use node_config::NodeConfig;
 use node_config::tls::shut_out::FENCE;
 use raft::{Clock, SystemClock};
 use raft_machine::apply::{RecoveryStep, Revocation};
-use raft_types::current::Feature;
+use raft_types::Feature;
 use raft_types::secrets::{RevokedKey, RevokedRecord};
 
 use crate::rebuild::RebuildError;

@@ -68,7 +68,7 @@ use node_crypto::ClusterSecret;
 use node_storage::replicas::markers::Conflict;
 use raft::LogComparison;
 use raft_machine::{Fault, queries};
-use raft_types::current::Table;
+use raft_types::keys::Table;
 use raft_types::rules::recovery::OnRestore;
 use raft_types::{IncarnationCounter, MillisUtc};
 pub use taken_back::lost_without_backup;

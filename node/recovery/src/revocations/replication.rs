@@ -4,11 +4,11 @@
 
 use raft_machine::apply::Revocation;
 use raft_machine::{Fault, pair, queries, replication};
-use raft_types::current::{Feature, Table};
+use raft_types::keys::Table;
 use raft_types::pair::{PairRecord, PairState};
 use raft_types::records::{BucketRecord, Versioning};
 use raft_types::replication::{Role, SiteRecord};
-use raft_types::{BucketId, BucketName};
+use raft_types::{BucketId, BucketName, Feature};
 
 use super::comparison::StateComparison;
 use crate::rebuild::RebuildError;

@@ -12,8 +12,8 @@ use node_server::lifecycle::chain;
 use raft::View;
 use raft_machine::apply::Revocation;
 use raft_machine::{Fault, queries};
-use raft_types::current::{Feature, Table};
-use raft_types::keys::FormerNameKey;
+use raft_types::Feature;
+use raft_types::keys::{FormerNameKey, Table};
 use raft_types::records::{BucketDocumentKind, FormerNameRecord, NameKind, SettingsRecord};
 use serde_json::{Value as Json, json};
 

@@ -9,9 +9,8 @@ use raft::View;
 use raft_machine::apply::RecoveryStep;
 use raft_machine::{Fault, job_rows, queries};
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
-use raft_types::current::Feature;
 use raft_types::rules::JobRow;
-use raft_types::{Incarnation, IncarnationCounter, limits};
+use raft_types::{Feature, Incarnation, IncarnationCounter, limits};
 use serde_json::json;
 
 use crate::rebuild::RebuildError;

@@ -10,8 +10,8 @@ use raft::View;
 use raft_machine::Fault;
 use raft_machine::queries::{self, VersionStart};
 use raft_types::BucketId;
-use raft_types::current::{DocumentKind, Table};
-use raft_types::records::VersionEntry;
+use raft_types::keys::Table;
+use raft_types::records::{DocumentKind, VersionEntry};
 use raft_types::rules::recovery::{Carried, OnRebuild, OnRestore, RolledBack};
 
 use super::facts::{self, Describe, Facts};

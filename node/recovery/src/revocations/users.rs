@@ -5,9 +5,9 @@ use node_identity::narrowing::narrow;
 use raft::View;
 use raft_machine::apply::Revocation;
 use raft_machine::{Fault, queries};
-use raft_types::MillisUtc;
-use raft_types::current::{Feature, Table};
+use raft_types::keys::Table;
 use raft_types::records::{AccessKeyRecord, NameKind, UserRecord};
+use raft_types::{Feature, MillisUtc};
 
 use super::comparison::StateComparison;
 use crate::rebuild::RebuildError;

@@ -15,8 +15,7 @@ use node_storage::testing::{Fate, World, bytes};
 use raft::Admission;
 use raft_machine::queries;
 use raft_types::commands::{ProposeSettings, SettingsProposal};
-use raft_types::current::{Command, Outcome};
-use raft_types::{BucketName, SettingsVerdict};
+use raft_types::{BucketName, Command, Outcome, SettingsVerdict};
 use tokio::sync::watch;
 
 /// Settings with a bucket and its key.

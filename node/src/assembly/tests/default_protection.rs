@@ -14,9 +14,8 @@ use node_storage::replicas::Backends;
 use node_storage::testing::World;
 use raft::Admission;
 use raft_machine::queries;
-use raft_types::FeatureLevel;
 use raft_types::commands::RaiseFeatureLevel;
-use raft_types::current::{Command, Outcome};
+use raft_types::{Command, FeatureLevel, Outcome};
 use tokio::sync::watch;
 
 use super::settings::{agreement, first};

@@ -10,9 +10,8 @@ use node_crypto::{ClusterSecret, SealError};
 use node_storage::testing::{Fate, World, bytes};
 use raft_machine::queries;
 use raft_types::commands::RegisterNode;
-use raft_types::current::{Command, Outcome};
 use raft_types::records::SettingsRecord;
-use raft_types::{DiskId, FeatureLevel, NodeId, NodeName};
+use raft_types::{Command, DiskId, FeatureLevel, NodeId, NodeName, Outcome};
 
 fn file(users: &str) -> ClusterSettings {
     let yaml = format!("backends: [{{name: disk, path: /srv/holdfast, shared: true}}]\nusers: [{users}]\n");

@@ -3,11 +3,10 @@
 use raft::View;
 use raft_machine::queries;
 use raft_types::commands::{BucketTarget, ConfigureBucket, PutUser};
-use raft_types::current::{Command, Proposal};
 use raft_types::history::{HistoryChange, HistoryKey};
 use raft_types::pair::PairChange;
 use raft_types::replication::ReplicationChange;
-use raft_types::{BucketId, ObjectKey};
+use raft_types::{BucketId, Command, ObjectKey, Proposal};
 
 /// One line per change. Housekeeping has none.
 pub(super) fn describe(view: &View, proposal: Proposal) -> Vec<String> {

@@ -205,14 +205,14 @@ enum JobError {
     UnknownIncarnation(raft_types::IncarnationCounter),
     /// Nodes of an earlier release could not read the command.
     #[error("the cluster is not at feature level {} yet", .0.since())]
-    LevelTooLow(raft_types::current::Feature),
+    LevelTooLow(raft_types::Feature),
     /// An answer that the command should not have.
     #[error("unexpected outcome of {command}: {outcome:?}")]
     Unexpected {
         /// The command.
         command: &'static str,
         /// The answer.
-        outcome: raft_types::current::Outcome,
+        outcome: raft_types::Outcome,
     },
 }
 

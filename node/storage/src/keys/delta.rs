@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use node_crypto::keys::KeyringContents;
 use raft::View;
 use raft_machine::{named_keys, queries};
-use raft_types::current::Feature;
+use raft_types::Feature;
 use raft_types::records::Identity;
 use tokio::time::timeout;
 

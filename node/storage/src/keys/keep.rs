@@ -9,10 +9,9 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use node_crypto::keys::{KeyringContents, MasterKey};
 use raft_machine::queries;
 use raft_time::Age as _;
-use raft_types::BackendId;
 use raft_types::commands::RecordKeyring;
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::keys::Table;
+use raft_types::{BackendId, Command, Outcome, Rejection};
 use tokio::time::timeout;
 
 use super::contents::ContentsError;

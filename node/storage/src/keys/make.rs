@@ -11,12 +11,11 @@ use raft::{ExecuteError, StatePosition};
 use raft_machine::queries;
 use raft_trace::timings::{Cause, wait_for};
 use raft_types::commands::{ActivateKey, ProveKey, PutBucketKey};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::named_key::SECRETS;
 use raft_types::records::{BlobContent, BucketRecord, Identity, KeyState};
 use raft_types::secrets::Credential;
-use raft_types::{BucketId, KeyVersion, SessionId};
+use raft_types::{BucketId, Command, KeyVersion, Outcome, Rejection, SessionId};
 
 use super::contents::{self, ContentsError};
 use super::holders::Holders;

@@ -12,9 +12,9 @@ use parking_lot::{Mutex, MutexGuard};
 use raft::View;
 use raft_machine::queries;
 use raft_types::commands::PutMasterKey;
-use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::keys::KeyVersionKey;
 use raft_types::records::{Identity, KeyRecord, MasterKeyRecord};
+use raft_types::{Command, Feature, Outcome, Rejection};
 
 use super::contents::{self, ContentsError};
 use super::index::KeyIndex;

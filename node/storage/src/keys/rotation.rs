@@ -6,10 +6,9 @@ use std::sync::Arc;
 use node_common::names;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::commands::RewrapBucketKeys;
-use raft_types::current::{Command, Feature};
 use raft_types::limits::REWRAPPED_KEYS;
 use raft_types::records::{BucketRecord, KeyState};
-use raft_types::{BucketId, KeyVersion, MillisUtc};
+use raft_types::{BucketId, Command, Feature, KeyVersion, MillisUtc};
 
 use super::contents::ContentsError;
 use super::make::{BucketKeys, KeysError};

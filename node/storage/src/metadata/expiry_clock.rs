@@ -7,9 +7,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use raft_machine::{Fault, queries};
-use raft_types::MillisUtc;
-use raft_types::current::{Command, Feature};
 use raft_types::rules::JobRow;
+use raft_types::{Command, Feature, MillisUtc};
 
 use super::{AgreedTime, ExpiryTime, Metadata};
 use crate::clocks::bounded_clock::BoundedClock;

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use raft::{ExecuteError, Session};
-use raft_types::SessionId;
-use raft_types::current::{Command, Outcome};
+use raft_types::{Command, Outcome, SessionId};
 
 /// A session whose kind does not matter to its user.
 pub(crate) type AnySession = Arc<dyn SessionPort>;

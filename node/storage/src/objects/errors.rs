@@ -4,9 +4,8 @@ use api_s3::port::{Condition, Denial, Error, PartNumber, WriteConditions};
 use api_s3::s3::ErrorCode;
 use raft::{ExecuteError, NotInMemory};
 use raft_machine::Fault;
-use raft_types::BucketId;
-use raft_types::current::{Outcome, Rejection};
 use raft_types::limits::MIN_PART_SIZE;
+use raft_types::{BucketId, Outcome, Rejection};
 
 use crate::keys::KeysError;
 use crate::replicas::{BeginError, EpochsError, FullBackends, PlaceError, ReadError, SpaceLimit, WriteError};

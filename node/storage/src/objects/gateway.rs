@@ -19,7 +19,7 @@ use api_s3::port::{
 use api_s3::s3::body::BodyResources;
 use raft_types::IncarnationCounter;
 use raft_types::commands::ObjectChange;
-use raft_types::current::DocumentKind;
+use raft_types::records::DocumentKind;
 use raft_types::replication::{PeerRequest, PeerResponse};
 
 use super::bucket::configuration::DocumentCache;

@@ -13,9 +13,8 @@ use node_common::chain;
 use raft::ExecuteError;
 use raft_machine::{Fault, queries};
 use raft_types::commands::{ActivateBackend, AttachBackend};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{BackendRecord, BackendState, Identity};
-use raft_types::{BackendId, BackendName, BackendNonce, IncarnationCounter};
+use raft_types::{BackendId, BackendName, BackendNonce, Command, IncarnationCounter, Outcome, Rejection};
 
 use super::{AttachedBackend, Backends};
 use crate::metadata::Metadata;

@@ -5,11 +5,10 @@ use std::collections::BTreeSet;
 use node_common::human::{counted, moment};
 use raft::View;
 use raft_machine::{queries, replication};
-use raft_types::current::{DeleteResult, Outcome, Rejection};
 use raft_types::pair::PairChange;
 use raft_types::pair::removals::{MAX_REMOVALS, Removal, Removals};
 use raft_types::replication::{ListPosition, ListedVersion};
-use raft_types::{BucketId, BucketName, ObjectKey};
+use raft_types::{BucketId, BucketName, DeleteResult, ObjectKey, Outcome, Rejection};
 
 use super::Error;
 use crate::objects::Gateway;

@@ -7,14 +7,13 @@ use node_backend::Class;
 use node_backend::plain::{BucketDocument, PlainStore, VersionedStore};
 use node_common::chain;
 use raft_machine::{Fault, ReadTables, pair, queries, replication};
-use raft_types::current::{Command, DocumentKind, Outcome};
 use raft_types::pair::{PairRecord, SITE_USER};
-use raft_types::records::{BucketRecord, VersionEntry};
+use raft_types::records::{BucketRecord, DocumentKind, VersionEntry};
 use raft_types::replication::{
     CheckRequest, Compared, Gaps, MAX_MARKS, Mark, Marks, PeerCheck, PeerRequest, PeerResponse, PeerSite,
     ReplicationChange, Role, SiteRecord,
 };
-use raft_types::{BucketId, MillisUtc, ObjectKey, Record, VersionId, reserved};
+use raft_types::{BucketId, Command, MillisUtc, ObjectKey, Outcome, Record, VersionId, reserved};
 
 use super::{Error, Scope};
 use crate::objects::{Gateway, retried};

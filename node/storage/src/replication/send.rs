@@ -6,14 +6,13 @@ use api_s3::documents::replication::ReplicationRule;
 use api_s3::port;
 use node_backend::plain::{NewVersion, Part};
 use raft_machine::{Fault, ReadTables, named_keys, queries, replication};
-use raft_types::current::Feature;
 use raft_types::named_key::{DEFAULT_KEY, NamedKeyState};
 use raft_types::records::{MetadataPair, ObjectAttributes, ObjectRecord, VersionEntry};
 use raft_types::replication::{
     MAX_TEXT, PeerMarker, PeerRequest, PeerResponse, Progress, REPLICA_HEADER, Replica, ReplicaAttributes,
     Revisions, SiteAttributes, TrackedRecord,
 };
-use raft_types::{BucketId, ObjectKey, Record, VersionId, reserved};
+use raft_types::{BucketId, Feature, ObjectKey, Record, VersionId, reserved};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::failure::{DESTROYED_KEY, LOST, UNVERSIONED_KEY};

@@ -1,9 +1,8 @@
 //! Empties the queues of a site pair without sending them.
 
 use raft_machine::{Fault, ReadTables, replication};
-use raft_types::MillisUtc;
-use raft_types::current::Command;
 use raft_types::replication::{MAX_MARKS, Mark, Marks, Progress, ReplicationChange};
+use raft_types::{Command, MillisUtc};
 
 use super::Failure;
 

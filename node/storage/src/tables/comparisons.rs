@@ -7,10 +7,10 @@ use node_common::human::counted;
 use prost::Message;
 use raft_machine::{Fault, ReadTables, job_rows, pair, queries, replication};
 use raft_types::commands::JobChange;
-use raft_types::current::{Command, DocumentKind, Feature};
+use raft_types::records::DocumentKind;
 use raft_types::replication::{Compared, Kind, SiteRecord};
 use raft_types::rules::JobRow;
-use raft_types::{BucketId, MillisUtc};
+use raft_types::{BucketId, Command, Feature, MillisUtc};
 
 /// How long a clean comparison allows a promotion, and how soon a waiting promotion repeats a failed one.
 const VALID_MS: u64 = 10 * 60_000;

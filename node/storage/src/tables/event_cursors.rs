@@ -2,8 +2,8 @@
 
 use node_common::Webhook;
 use raft_machine::{Fault, ReadTables, queries};
+use raft_types::Feature;
 use raft_types::commands::AdvanceEvents;
-use raft_types::current::Feature;
 use raft_types::records::{EventCursor, EventQueueRecord};
 use sha2::{Digest as _, Sha256};
 

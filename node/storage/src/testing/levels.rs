@@ -1,8 +1,7 @@
 //! A cluster at an earlier feature level.
 
-use raft_types::FeatureLevel;
 use raft_types::commands::{AcceptRebuild, BeginRebuild};
-use raft_types::current::{Command, Outcome};
+use raft_types::{Command, FeatureLevel, Outcome};
 
 use super::world::{Options, World, open};
 

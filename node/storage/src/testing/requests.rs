@@ -9,10 +9,9 @@ use api_s3::port::{
 use bytes::Bytes;
 use futures_util::StreamExt;
 use raft_types::commands::{AddReplica, ExpireTarget, SetClass};
-use raft_types::current::{Command, Outcome};
 use raft_types::named_key::{Grantee, KeyName};
 use raft_types::records::{BlobRecord, BucketRecord, Content, Replica, ReplicaState, StorageClass};
-use raft_types::{BlobId, BucketId, PhysicalKey};
+use raft_types::{BlobId, BucketId, Command, Outcome, PhysicalKey};
 
 use super::world::caller_named;
 use super::{TestBody, World};
@@ -106,9 +105,9 @@ impl World {
                 name: raft_types::BucketName::new(format!("{prefix}-{number}")).unwrap(),
                 owner: raft_types::PrincipalName::new("tenant").unwrap(),
             };
-            let command = raft_types::current::Command::CreateBucket(create);
+            let command = raft_types::Command::CreateBucket(create);
             match self.metadata.execute(command).await.unwrap() {
-                raft_types::current::Outcome::BucketCreated(id) => ids.push(id),
+                raft_types::Outcome::BucketCreated(id) => ids.push(id),
                 other => panic!("{other:?}"),
             }
         }

@@ -8,8 +8,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use raft::{ExecuteError, ProposeError, Session};
 use raft_types::commands::GiveUpAttempts;
-use raft_types::current::{Command, Outcome};
-use raft_types::{BlobAttempt, SessionId};
+use raft_types::{BlobAttempt, Command, Outcome, SessionId};
 use tokio::sync::watch;
 
 use super::DEADLINE;

@@ -19,9 +19,8 @@ use raft::{
 };
 use raft_machine::queries;
 use raft_types::commands::SealSession;
-use raft_types::current::{Command, Outcome};
 use raft_types::records::Identity;
-use raft_types::{BackendId, BackendName, Incarnation, IncarnationCounter, NodeName};
+use raft_types::{BackendId, BackendName, Command, Incarnation, IncarnationCounter, NodeName, Outcome};
 use tempfile::TempDir;
 
 use super::{Wire, until};

@@ -13,9 +13,8 @@ use raft::{Clock, SystemClock};
 use raft_machine::{Fault, queries};
 use raft_time::Age as _;
 use raft_types::commands::ReportUsage;
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{Counts, Limit, UsageRecord};
-use raft_types::{BackendId, BackendName, SessionId};
+use raft_types::{BackendId, BackendName, Command, Outcome, SessionId};
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::extra_share::ExtraShare;

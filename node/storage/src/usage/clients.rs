@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use raft::ExecuteError;
 use raft_trace::timings::Timings;
 use raft_types::commands::{AddUsage, UsageEntry};
-use raft_types::current::{Command, Outcome};
 use raft_types::limits::USAGE_ENTRIES;
 use raft_types::records::{Counts, Resource, Subject};
+use raft_types::{Command, Outcome};
 use sha2::{Digest, Sha256};
 
 use super::ReportError;

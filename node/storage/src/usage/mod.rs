@@ -19,8 +19,7 @@ use node_common::BudgetSettings;
 use parking_lot::RwLock;
 use raft::ExecuteError;
 use raft_machine::{Fault, queries};
-use raft_types::BackendName;
-use raft_types::current::{Feature, Outcome};
+use raft_types::{BackendName, Feature, Outcome};
 
 pub use account::Account;
 pub use clients::ClientUsage;

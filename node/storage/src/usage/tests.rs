@@ -4,10 +4,9 @@ use node_backend::meter::{Meter, Purpose, cost};
 use node_backend::{ErrorKind, Operation};
 use node_common::{Billing, Budget, BudgetSettings, Price};
 use raft_machine::queries;
-use raft_types::BackendName;
 use raft_types::commands::{RemoveReplica, SetBackendState};
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{BackendState, Limit, Resource};
+use raft_types::{BackendName, Command, Outcome};
 
 use crate::testing::{Options, World, bytes, hit_limit};
 

@@ -3,9 +3,7 @@
 //! Objects, parts and replicas go through the normal write handlers, so counters, references and work rows are
 //! maintained as usual. The handlers check [`Context::adopts`] where the rules differ.
 
-use raft_types::Incarnation;
 use raft_types::commands::{Adopt, AdoptBackend, AdoptBucket, NewReplica, PutBucketKey};
-use raft_types::current::{Outcome, Rejection};
 use raft_types::keys::{
     BackendKey, BackendNameKey, BucketKey, BucketNameKey, CountersKey, IncarnationKey, KeyVersionKey,
     SettingsKey, Table,
@@ -15,6 +13,7 @@ use raft_types::records::{
     BackendNameRecord, BackendRecord, BackendState, BucketNameRecord, BucketRecord, CountersRecord,
     IncarnationRecord, KeyRecord, KeyState, Versioning,
 };
+use raft_types::{Incarnation, Outcome, Rejection};
 
 use super::context::Context;
 use super::stop::Stop;

@@ -1,11 +1,10 @@
 //! Backend commands: attach, change state, remove.
 
-use raft_types::BackendId;
 use raft_types::commands::{ActivateBackend, AttachBackend, CordonBackend, SetBackendState};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{BackendKey, BackendNameKey, CountersKey, Table};
 use raft_types::limits::ROWS_SCANNED;
 use raft_types::records::{BackendNameRecord, BackendRecord, BackendState};
+use raft_types::{BackendId, Feature, Outcome, Rejection};
 
 use super::context::Context;
 use super::numbered::required;

@@ -1,7 +1,7 @@
 //! Backup records. Data deleted after a backup is retained for a while, so that the backup can be fully restored.
 
+use raft_types::Outcome;
 use raft_types::commands::CompleteBackup;
-use raft_types::current::Outcome;
 use raft_types::keys::BackupsKey;
 use raft_types::limits::BACKUPS_BEGUN;
 use raft_types::records::BackupMark;

@@ -4,12 +4,11 @@ use raft_types::commands::{
     AddReplica, ClearSuspect, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts, MarkSuspect,
     RemoveReplica,
 };
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{BlobKey, EpochKey, GarbageKey, WorkKey};
 use raft_types::records::{
     BlobRecord, DeathCause, GarbageRecord, IncidentKind, Replica, ReplicaState, WorkKind, WorkRecord,
 };
-use raft_types::{AttemptAddress, BackendId, BlobId, limits};
+use raft_types::{AttemptAddress, BackendId, BlobId, Feature, Outcome, Rejection, limits};
 
 use super::attempts;
 use super::context::Context;

@@ -1,7 +1,6 @@
 //! Buckets.
 
 use raft_types::commands::{CreateBucket, DeleteBucket, SetBucketOwner, SetVersioning};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::history::HistoryKey;
 use raft_types::keys::{
     BucketCountersKey, BucketDocumentsKey, BucketKey, BucketNameKey, CountersKey, CurrentKey, KeyRange,
@@ -9,7 +8,7 @@ use raft_types::keys::{
 };
 use raft_types::pair::catalog::MirroredKey;
 use raft_types::records::{BucketNameRecord, BucketRecord, ReleaseSubject, Versioning};
-use raft_types::{BucketId, rules};
+use raft_types::{BucketId, Feature, Outcome, Rejection, rules};
 
 use super::context::Context;
 use super::numbered::required;
@@ -132,7 +131,7 @@ pub(super) fn destroy<T: ReadTables>(
     super::dropped::delete(context, bucket)?;
     if context.get(&HistoryKey { bucket })?.is_some() {
         context.delete(&HistoryKey { bucket });
-        context.changed(raft_types::current::Table::History);
+        context.changed(raft_types::keys::Table::History);
         // The keyring lists deleted buckets that can be restored. Its index notices writes of this row.
         context.delete(&BucketKey { bucket });
     }

@@ -1,9 +1,8 @@
 //! Collects what a command does to versions, for the change feed, replication and named keys.
 
-use raft_types::current::Outcome;
 use raft_types::keys::{EventsKey, VersionKey};
 use raft_types::records::{Content, EventKind, ObjectRecord, VersionEntry};
-use raft_types::{BucketId, ETag, MillisUtc, ObjectKey, VersionId};
+use raft_types::{BucketId, ETag, MillisUtc, ObjectKey, Outcome, VersionId};
 
 use super::context::Context;
 use super::stop::Stop;

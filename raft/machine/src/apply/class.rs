@@ -1,12 +1,11 @@
 //! Storage class transitions. They change only rows; repair then moves the bytes.
 
 use raft_types::commands::{ExpireTarget, RelabelParts, SetClass};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{ManifestKey, PartKey, RelabelKey, VersionKey};
 use raft_types::records::{
     ClassSet, Content, ManifestRecord, ObjectRecord, RelabelRecord, StorageClass, VersionEntry,
 };
-use raft_types::{BucketId, PartNumber, Record, Released, UploadId, limits};
+use raft_types::{BucketId, Feature, Outcome, PartNumber, Record, Rejection, Released, UploadId, limits};
 
 use super::bucket;
 use super::context::Context;

@@ -1,11 +1,10 @@
 //! Brings cluster time back from the future.
 
-use raft_types::Record;
 use raft_types::commands::{ClockRewind, RewindClock};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::ClockKey;
 use raft_types::records::{ClockRecord, JobRecord};
 use raft_types::rules::JobRow;
+use raft_types::{Feature, Outcome, Record, Rejection};
 
 use super::context::Context;
 use super::lock;

@@ -4,7 +4,6 @@ use raft_types::commands::{
     BindCluster, DeclaredBucket, DismissIncident, ProposeSettings, RaiseFeatureLevel, RegisterNode,
     RemoveNode, SettingsProposal,
 };
-use raft_types::current::{Outcome, Rejection};
 use raft_types::keys::{
     CountersKey, IdentityKey, IncarnationKey, IncidentKey, NodeKey, NodeNameKey, SettingsKey, Table,
 };
@@ -12,7 +11,8 @@ use raft_types::records::{
     Identity, IncarnationRecord, NodeNameRecord, NodeRecord, SealCause, SettingsRecord, VoteWish,
 };
 use raft_types::{
-    Digest, DiskId, FeatureLevel, Incarnation, IncarnationCounter, NodeId, NodeName, SettingsVerdict, limits,
+    Digest, DiskId, FeatureLevel, Incarnation, IncarnationCounter, NodeId, NodeName, Outcome, Rejection,
+    SettingsVerdict, limits,
 };
 
 use super::context::Context;

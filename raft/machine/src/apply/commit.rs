@@ -1,9 +1,8 @@
 //! Writing an object.
 
 use raft_types::commands::{CommitObject, NewObject, OrderStamp};
-use raft_types::current::Outcome;
 use raft_types::records::{Content, EventKind, ObjectRecord, Versioning};
-use raft_types::{Committed, VersionId};
+use raft_types::{Committed, Outcome, VersionId};
 
 use super::bucket;
 use super::conditions::{self, Subject};

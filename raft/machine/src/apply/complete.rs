@@ -2,13 +2,12 @@
 
 use bytes::Bytes;
 use raft_types::commands::{CompleteUpload, ExpireCompletions, NewObject, PartsDigest, UploadTarget};
-use raft_types::current::{Outcome, Rejection};
 use raft_types::keys::{CompletionDueKey, CompletionKey, KeyRange, ManifestKey, PartKey, Table};
 use raft_types::records::{
     ClassSet, CompletionDueRecord, CompletionRecord, Content, EventKind, ManifestRecord, ReleaseSubject,
     StorageClass, UploadRecord,
 };
-use raft_types::{Committed, Digest, PartNumber, Released, UploadId, limits};
+use raft_types::{Committed, Digest, Outcome, PartNumber, Rejection, Released, UploadId, limits};
 
 use super::commit::{committed, new_record, subject};
 use super::context::Context;

@@ -1,8 +1,7 @@
 //! Request preconditions, evaluated at apply time so that the check and the write are atomic.
 
 use raft_types::commands::{Conditions, ETagCondition};
-use raft_types::current::Rejection;
-use raft_types::{ETag, MillisUtc};
+use raft_types::{ETag, MillisUtc, Rejection};
 
 /// The version that conditions speak of.
 #[derive(Clone, Copy, Debug)]

@@ -1,10 +1,9 @@
 //! Documents of buckets, and attributes of versions.
 
 use raft_types::commands::{BucketTarget, ChangeObject, ConfigureBucket, ObjectChange};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{BucketDocumentsKey, BucketKey, CurrentKey, Table, VersionKey};
 use raft_types::records::{BucketDocumentKind, Content, VersionEntry, Versioning};
-use raft_types::{Record, limits};
+use raft_types::{Feature, Outcome, Record, Rejection, limits};
 
 use super::changes::ChangeKind;
 use super::context::Context;

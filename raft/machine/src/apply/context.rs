@@ -1,10 +1,10 @@
-use raft_types::current::Row;
-use raft_types::current::{Feature, Rejection, RevisionKey, Table};
 use raft_types::history::Point;
-use raft_types::keys::{CountersKey, IncidentKey};
+use raft_types::keys::{CountersKey, IncidentKey, RevisionKey, RowKey, Table};
 use raft_types::limits::ROWS_SCANNED;
 use raft_types::records::{CountersRecord, IncidentRecord, RevisionRecord};
-use raft_types::{BlobId, IncarnationCounter, MillisUtc, Record, RowId, SessionId, VersionId, limits};
+use raft_types::{
+    BlobId, Feature, IncarnationCounter, MillisUtc, Record, Rejection, RowId, SessionId, VersionId, limits,
+};
 
 use super::changes::Changes;
 use super::counters::Deltas;
@@ -97,23 +97,22 @@ impl<'c, 't, T: ReadTables> Context<'c, 't, T> {
         self.session == SessionId(0)
     }
 
-    pub(super) fn get<K: Row>(&self, key: &K) -> Result<Option<K::Record>, Fault> {
+    pub(super) fn get<K: RowKey>(&self, key: &K) -> Result<Option<K::Record>, Fault> {
         rows::get(&*self.tx, key)
     }
 
-    pub(super) fn put<K: Row>(&mut self, key: &K, record: &K::Record) {
-        self.tx.put(key.encode_key(), record.encode());
+    pub(super) fn put<K: RowKey>(&mut self, key: &K, record: &K::Record) {
+        self.tx.put(key.to_bytes(), record.encode());
     }
 
-    pub(super) fn delete<K: Row>(&mut self, key: &K) {
-        self.tx.delete(key.encode_key());
+    pub(super) fn delete<K: RowKey>(&mut self, key: &K) {
+        self.tx.delete(key.to_bytes());
     }
 
     /// Notes that what is cached from a small table is stale.
-    pub(super) fn changed(&mut self, table: impl Into<Table>) {
-        let table = table.into();
+    pub(super) fn changed(&mut self, table: Table) {
         self.put(&RevisionKey { table }, &RevisionRecord { index: self.index });
-        self.effects.extend(table.released().map(Effect::Changed));
+        self.effects.push(Effect::Changed(table));
     }
 
     /// Notes an effect once.

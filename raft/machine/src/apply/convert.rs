@@ -1,11 +1,10 @@
 //! Encryption and decryption of existing objects.
 
 use raft_types::commands::{ClearBucketKey, ReplaceBlobs, Written};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::history::RemovedVersionKey;
 use raft_types::keys::{BucketKey, CurrentKey, PartKey, Table, VersionKey};
 use raft_types::records::{ClassSet, Content, VersionEntry};
-use raft_types::{BlobId, BucketId, Record, limits};
+use raft_types::{BlobId, BucketId, Feature, Outcome, Record, Rejection, limits};
 
 use super::context::Context;
 use super::history::removed::limit_backdating;

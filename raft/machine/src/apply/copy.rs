@@ -1,10 +1,9 @@
 //! CopyObject by reference within one bucket.
 
 use raft_types::commands::CopyReference;
-use raft_types::current::{Outcome, Rejection};
 use raft_types::keys::VersionKey;
 use raft_types::records::{EventKind, ObjectRecord, VersionEntry};
-use raft_types::{BucketId, ObjectKey, VersionId};
+use raft_types::{BucketId, ObjectKey, Outcome, Rejection, VersionId};
 
 use super::commit::{committed, new_record, subject};
 use super::context::Context;

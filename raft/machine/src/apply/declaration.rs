@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use raft_types::commands::{
     BucketTarget, ConfigureBucket, DeclaredBucket, ProposeDeclarations, SetVersioning,
 };
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{BucketKey, SettingsKey};
 use raft_types::records::{BucketDocument, BucketDocumentKind, Declaration};
-use raft_types::{BucketId, limits};
+use raft_types::{BucketId, Feature, Outcome, Rejection, limits};
 
 use super::context::Context;
 use super::numbered::required;

@@ -1,10 +1,11 @@
 //! Deleting objects and versions.
 
 use raft_types::commands::{DeleteObjects, DeleteTarget, ExpireObjects, ExpireTarget};
-use raft_types::current::{DeleteResult, Deletions, Feature, Outcome, Rejection};
 use raft_types::keys::VersionKey;
 use raft_types::records::{BucketRecord, EventKind, VersionEntry, VersionName};
-use raft_types::{BucketId, Gone, ObjectKey, PrincipalName, limits};
+use raft_types::{
+    BucketId, DeleteResult, Deletions, Feature, Gone, ObjectKey, Outcome, PrincipalName, Rejection, limits,
+};
 
 use super::commit::subject;
 use super::context::Context;

@@ -1,8 +1,9 @@
 //! The notification, replication and website documents of buckets.
 
-use raft_types::current::{DocumentKind, Outcome, Rejection, Table};
 use raft_types::document::{DocumentKey, DocumentRecord, KINDS, PutDocument};
-use raft_types::{BucketId, limits, rules};
+use raft_types::keys::Table;
+use raft_types::records::DocumentKind;
+use raft_types::{BucketId, Outcome, Rejection, limits, rules};
 
 use super::bucket;
 use super::context::Context;

@@ -1,10 +1,9 @@
 //! Draining a backend, and abandoning a backend with its replicas.
 
 use raft_types::commands::{AbandonReplicas, DrainBackend};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{BackendKey, BlobKey, Table};
 use raft_types::records::{BackendState, Drain, DrainGoal, Replica, ReplicaState};
-use raft_types::{BlobId, limits};
+use raft_types::{BlobId, Feature, Outcome, Rejection, limits};
 
 use super::context::Context;
 use super::counters::signed;

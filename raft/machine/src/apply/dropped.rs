@@ -2,9 +2,9 @@
 //!
 //! Nothing here writes below feature level 8, so earlier commands count the same against the row limit.
 
-use raft_types::BucketId;
-use raft_types::current::{DocumentKind, Feature};
 use raft_types::history::DroppedDocumentsKey;
+use raft_types::records::DocumentKind;
+use raft_types::{BucketId, Feature};
 
 use super::context::Context;
 use super::stop::Stop;

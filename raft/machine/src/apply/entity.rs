@@ -1,9 +1,8 @@
 //! Changes groups, named policies, and what managed users have of them.
 
-use raft_types::current::{Feature, Outcome, Rejection, Table};
-use raft_types::keys::PrincipalKey;
+use raft_types::keys::{PrincipalKey, Table};
 use raft_types::teams::{EntityKey, EntityKind, EntityRecord, MAX_ENTITY_BYTES, PutEntity};
-use raft_types::{PrincipalName, Record};
+use raft_types::{Feature, Outcome, PrincipalName, Record, Rejection};
 
 use super::context::Context;
 use super::numbered::required;

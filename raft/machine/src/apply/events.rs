@@ -1,13 +1,12 @@
 //! The event queue. A command that changes objects appends one row, in the same commit.
 
 use raft_types::commands::AdvanceEvents;
-use raft_types::current::{Feature, Outcome};
 use raft_types::keys::{EventQueueKey, EventsKey};
 use raft_types::records::{
     BucketRecord, Event, EventCursor, EventKind, EventQueueRecord, EventsRecord, ObjectRecord, VersionName,
     Versioning,
 };
-use raft_types::{Gone, ObjectKey, Record, limits};
+use raft_types::{Feature, Gone, ObjectKey, Outcome, Record, limits};
 
 use super::context::Context;
 use super::stop::Stop;

@@ -1,13 +1,12 @@
 //! Writes the change feed, in the commit of each change.
 
-use raft_types::current::{DocumentKind, Feature, Outcome, Rejection, Row};
 use raft_types::feed::{
     AdvanceTarget, ChangeFeed, FeedChange, FeedEvent, FeedEventKey, FeedEventKind, FeedKey, FeedRecord,
     FormerRules, FormerRulesKey, MAX_BYTES, RETENTION, TargetCursor,
 };
-use raft_types::keys::CurrentKey;
-use raft_types::records::{EventKind, VersionName, Versioning};
-use raft_types::{BucketId, MillisUtc};
+use raft_types::keys::{CurrentKey, RowKey};
+use raft_types::records::{DocumentKind, EventKind, VersionName, Versioning};
+use raft_types::{BucketId, Feature, MillisUtc, Outcome, Rejection};
 
 use super::changes::{Change, ChangeKind};
 use super::context::Context;
@@ -126,7 +125,7 @@ fn is_current<T: ReadTables>(context: &Context<'_, '_, T>, change: &Change) -> R
     let version = Some(change.version);
     let after = context.get(&key)?.map(|object| object.version);
     let before = || -> Result<_, Fault> {
-        let value = context.tx.get_before_command(&key.encode_key())?;
+        let value = context.tx.get_before_command(&key.to_bytes())?;
         let object = value.map(rows::decode::<CurrentKey>).transpose()?;
         Ok(object.map(|object| object.version))
     };

@@ -1,10 +1,9 @@
 //! The rows of background jobs.
 
 use raft_types::commands::{ControlJob, JobChange};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{JobKey, KeyRange, Table};
-use raft_types::limits;
 use raft_types::rules::{JobRow, OnRecovery};
+use raft_types::{Feature, Outcome, Rejection, limits};
 
 use super::context::Context;
 use super::stop::Stop;

@@ -1,10 +1,9 @@
 //! Bucket keys. A key version wraps no data keys until every node can unwrap it and it is stored in the keyring.
 
-use raft_types::KeyVersion;
 use raft_types::commands::{ActivateKey, ProveKey, PutBucketKey, RecordKeyring};
-use raft_types::current::{Outcome, Rejection};
 use raft_types::keys::{BackendKey, BucketKey, KeyVersionKey, KeyringKey, Table};
 use raft_types::records::{KeyRecord, KeyState, KeyringRecord};
+use raft_types::{KeyVersion, Outcome, Rejection};
 
 use super::bucket;
 use super::context::Context;

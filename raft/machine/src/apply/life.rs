@@ -4,11 +4,10 @@
 //! unreferenced data in its epochs is kept until an operator ends the quarantine. No epoch row is updated for this:
 //! belonging to an earlier incarnation is what quarantines an epoch, so the cost is independent of their number.
 
-use raft_types::Incarnation;
 use raft_types::commands::{BeginLife, EndQuarantine};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{IdentityKey, IncarnationKey, NodeKey, NodeNameKey, Table};
 use raft_types::records::{IncarnationRecord, SealCause};
+use raft_types::{Feature, Incarnation, Outcome, Rejection};
 
 use super::context::Context;
 use super::numbered::required;

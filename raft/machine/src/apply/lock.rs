@@ -2,9 +2,9 @@
 //! only way to lose a version, and it calls [`check_removal`].
 
 use raft_types::commands::AdvanceLockClock;
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::LockClockKey;
 use raft_types::records::{LockClockRecord, ObjectRecord, Retention};
+use raft_types::{Feature, Outcome, Rejection};
 
 use super::context::Context;
 use super::stop::Stop;

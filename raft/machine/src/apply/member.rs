@@ -5,10 +5,9 @@
 use raft_types::commands::{
     IssueToken, JoinCluster, MemberChange, ReplaceNode, RetireNode, RevokeToken, SetNodeVote,
 };
-use raft_types::current::{Outcome, Rejection};
 use raft_types::keys::{NodeKey, Table, TokenKey};
 use raft_types::records::{NodeRecord, TokenRecord, VoteWish};
-use raft_types::{NodeId, limits};
+use raft_types::{NodeId, Outcome, Rejection, limits};
 
 use super::cluster;
 use super::context::Context;

@@ -1,10 +1,11 @@
 //! Records the catalog entries of a site pair.
 
-use raft_types::commands::{BucketTarget, PutUser};
-use raft_types::current::{Command, Feature, Mirror, Rejection, Table};
+use raft_types::commands::{BucketTarget, Mirror, PutUser};
+use raft_types::keys::Table;
 use raft_types::pair::catalog::MirroredKey;
 use raft_types::pair::{PairKey, PairState};
 use raft_types::secrets::Credential;
+use raft_types::{Command, Feature, Rejection};
 
 use super::context::Context;
 use super::stop::Stop;

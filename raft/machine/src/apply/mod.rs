@@ -70,10 +70,11 @@ mod written;
 mod tests;
 
 use bytes::Bytes;
-use raft_types::current::{Envelope, Outcome, Proposal, Rejection};
 use raft_types::keys::{ClockKey, IdentityKey};
 use raft_types::records::{ClockRecord, IncidentKind};
-use raft_types::{IncarnationCounter, MillisUtc, Record, SessionId, limits};
+use raft_types::{
+    Envelope, IncarnationCounter, MillisUtc, Outcome, Proposal, Record, Rejection, SessionId, limits,
+};
 
 use crate::effect::Applied;
 use crate::fault::{Fault, Halt};

@@ -3,16 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_types::KeyVersion;
 use raft_types::commands::PutBucketKey;
-use raft_types::current::{Feature, Outcome, Rejection, Table};
-use raft_types::keys::KeyVersionKey;
+use raft_types::keys::{KeyVersionKey, Table};
 use raft_types::named_key::NamedKeyState::{Destroyed, Disabled, Enabled, Scheduled};
 use raft_types::named_key::{
     ChangeNamedKey, DEFAULT_KEY, Grantee, KeyName, MAX_GRANTS, MAX_KEYS, MAX_VERSIONS, MAX_WAIT, MIN_WAIT,
     NamedKeyChange, NamedKeyKey, NamedKeyRecord, NamedVersion, SECRETS, base_of,
 };
 use raft_types::records::{Content, KeyRecord, KeyState};
+use raft_types::{Feature, KeyVersion, Outcome, Rejection};
 
 use super::bucket;
 use super::context::Context;

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use raft_types::current::{DeleteResult, Feature, Outcome};
 use raft_types::keys::{EventsKey, VersionKey};
 use raft_types::records::VersionName;
 use raft_types::replication::{PublicId, PublicIdKey, PublicIndexKey, TrackedKey};
-use raft_types::{BucketId, VersionId};
+use raft_types::{BucketId, DeleteResult, Feature, Outcome, VersionId};
 
 use super::changes::{Change, ChangeKind};
 use super::context::Context;

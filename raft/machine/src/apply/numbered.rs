@@ -1,10 +1,9 @@
 //! At-most-once application of commands, deduplicated by session and sequence number.
 
 use raft_types::commands::Settle;
-use raft_types::current::{Command, Feature, Numbered, Outcome, OutcomeKey, Rejection};
-use raft_types::keys::SessionKey;
+use raft_types::keys::{OutcomeKey, SessionKey};
 use raft_types::records::{DeathCause, SessionRecord};
-use raft_types::{Refusal, SessionId, limits};
+use raft_types::{Command, Feature, Numbered, Outcome, Refusal, Rejection, SessionId, limits};
 
 use super::attempts::discard_all;
 use super::context::{Context, Moment};

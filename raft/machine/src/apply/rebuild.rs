@@ -1,12 +1,11 @@
 //! The rebuild record from creation to removal, and the restrictions that apply until the rebuild is accepted.
 
-use raft_types::Released;
 use raft_types::commands::{BeginRebuild, NewFinding};
-use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::keys::{FindingKey, IdentityKey, KeyRange, RebuildKey, Table};
 use raft_types::limits::FINDINGS_FORGOTTEN;
 use raft_types::records::{FindingKind, Identity, RebuildRecord};
 use raft_types::rules::PendingRebuild;
+use raft_types::{Command, Feature, Outcome, Rejection, Released};
 
 use super::adopt;
 use super::context::Context;

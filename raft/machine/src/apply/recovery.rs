@@ -4,12 +4,11 @@
 use raft_types::commands::{
     AddShards, Adopt, ConfirmDeleted, ControlJob, GarbageRow, Release, ReplaceBlobs, SetClass, Written,
 };
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::history::ChangeHistory;
 use raft_types::keys::{BucketKey, GarbageKey, IdentityKey, PartKey, Table, TransferKey};
 use raft_types::named_key::{KeyName, NamedKeyRecord};
 use raft_types::records::{BucketLock, ObjectAttributes, SkippedRecord, Versioning};
-use raft_types::{AttemptAddress, BackendId, BlobId, BucketId};
+use raft_types::{AttemptAddress, BackendId, BlobId, BucketId, Feature, Outcome, Rejection};
 
 use super::context::Context;
 use super::numbered::required;

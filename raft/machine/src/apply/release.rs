@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use raft_types::commands::Release;
-use raft_types::current::{Outcome, OutcomeKey, Rejection};
-use raft_types::keys::{KeyRange, KeyVersionKey, ManifestKey, PartKey, ReleaseKey, Table, UploadKey};
+use raft_types::keys::{
+    KeyRange, KeyVersionKey, ManifestKey, OutcomeKey, PartKey, ReleaseKey, Table, UploadKey,
+};
 use raft_types::records::{BlobList, DeadUpload, IncidentKind, PartRecord, ReleaseRecord, ReleaseSubject};
-use raft_types::{BucketId, PartNumber, Released, SessionId, UploadId, limits};
+use raft_types::{BucketId, Outcome, PartNumber, Rejection, Released, SessionId, UploadId, limits};
 
 use super::context::Context;
 use super::counters::signed;
@@ -40,7 +41,7 @@ pub(super) fn release<T: ReadTables>(
     if record.after != command.after {
         return Err(Rejection::Changed.into());
     }
-    if crate::queries::has_feature(&*context.tx, raft_types::current::Feature::History)? {
+    if crate::queries::has_feature(&*context.tx, raft_types::Feature::History)? {
         context.unreferenced_since = record.since;
     }
     let mut walk = Walk {
@@ -247,9 +248,7 @@ impl Walk {
             context.delete(key);
         }
         // Only rotation gives a bucket so many keys that some are left for later steps.
-        if !keys.is_empty()
-            && crate::queries::has_feature(&*context.tx, raft_types::current::Feature::KeyRotation)?
-        {
+        if !keys.is_empty() && crate::queries::has_feature(&*context.tx, raft_types::Feature::KeyRotation)? {
             context.changed(Table::Keys);
         }
         for (key, _) in uploads.into_iter().take(uploads_taken) {

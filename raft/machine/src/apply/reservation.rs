@@ -1,10 +1,9 @@
 //! Quota reservations: bytes count against a quota before they are sent.
 
 use raft_types::commands::{Reserve, TrimReservation};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{BackendKey, EpochKey, ReservationKey};
 use raft_types::records::{EpochRecord, ReservationRecord};
-use raft_types::{BackendId, EpochId, limits};
+use raft_types::{BackendId, EpochId, Feature, Outcome, Rejection, limits};
 
 use super::context::Context;
 use super::session::own_epoch;

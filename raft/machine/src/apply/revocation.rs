@@ -1,15 +1,14 @@
 //! Carries revocations into a restored state. Rows keep their revisions, which tell later restores their history.
 
 use raft_types::commands::{ChangeObject, ObjectChange};
-use raft_types::current::DocumentKind;
 use raft_types::history::RemovedVersionKey;
 use raft_types::keys::{
     BucketDocumentsKey, BucketKey, FormerNameKey, LogoutKey, PrincipalKey, SettingsKey, Table, TokenKey,
 };
 use raft_types::pair::PairRecord;
 use raft_types::records::{
-    BucketDocument, BucketDocumentsRecord, BucketRecord, FormerNameRecord, LogoutRecord, SettingsRecord,
-    UserRecord, VersionEntry,
+    BucketDocument, BucketDocumentsRecord, BucketRecord, DocumentKind, FormerNameRecord, LogoutRecord,
+    SettingsRecord, UserRecord, VersionEntry,
 };
 use raft_types::replication::{Role, SiteKey};
 use raft_types::secrets::{RevokedKey, RevokedRecord, SettingsFile, SettingsFileKey};

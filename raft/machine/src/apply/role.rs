@@ -1,11 +1,10 @@
 //! The stamps of single sign-on roles. A role keeps its stamp only while every revision of the settings enables it,
 //! so restoring earlier settings does not revive sessions.
 
-use raft_types::Digest;
 use raft_types::commands::RevokeRoleSessions;
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{SettingsKey, Table};
 use raft_types::records::RoleStamp;
+use raft_types::{Digest, Feature, Outcome, Rejection};
 
 use super::context::Context;
 use super::numbered::required;

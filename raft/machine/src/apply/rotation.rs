@@ -1,11 +1,11 @@
 //! Key rotation. The wrapped keys are opaque here; the proposer has verified them.
 
 use raft_types::commands::{PutMasterKey, RewrapBucketKeys, RewrapDataKeys};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{BlobKey, KeyVersionKey, MasterKeysKey, Table};
 use raft_types::limits::{MASTER_KEYS, REWRAPPED_KEYS};
 use raft_types::named_key::base_of;
 use raft_types::records::{KeyState, MasterKeyRecord};
+use raft_types::{Feature, Outcome, Rejection};
 
 use super::context::Context;
 use super::stop::Stop;

@@ -1,12 +1,11 @@
 //! The phases of a key replacement, revocations, and accepted settings files.
 
-use raft_types::current::{Feature, Outcome, Rejection, Table};
-use raft_types::keys::{NodeKey, TokenKey};
-use raft_types::limits;
+use raft_types::keys::{NodeKey, Table, TokenKey};
 use raft_types::secrets::{
     ChangeSecrets, Credential, Phase, Plan, REVOKED_AT_ONCE, Replacement, ReplacementKey, ReplacementKind,
     ReportFile, RevokedKey, RevokedRecord, SettingsFile, SettingsFileKey, Step,
 };
+use raft_types::{Feature, Outcome, Rejection, limits};
 
 use super::context::Context;
 use super::declaration;

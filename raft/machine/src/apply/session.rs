@@ -1,12 +1,11 @@
 //! Sessions and epochs.
 
 use raft_types::commands::{CloseEpoch, OpenSession, RecordSweep, SealEpoch, SealSession};
-use raft_types::current::{Outcome, Rejection};
 use raft_types::keys::{BackendKey, CountersKey, EpochKey, KeyRange, NodeKey, SessionKey, Table};
 use raft_types::records::{
     Closing, EpochRecord, ReleaseSubject, Seal, SealCause, SessionRecord, Sweep, SweepPass,
 };
-use raft_types::{EpochId, IncarnationCounter, SessionId};
+use raft_types::{EpochId, IncarnationCounter, Outcome, Rejection, SessionId};
 
 use super::context::Context;
 use super::numbered::required;

@@ -1,10 +1,9 @@
 //! Adds shards to blobs, and removes the replicas that erasure coding makes redundant.
 
 use raft_types::commands::{AddShards, NewShard, RetireReplica};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::BlobKey;
 use raft_types::records::{BlobRecord, Replica, ReplicaState};
-use raft_types::{AttemptAddress, limits};
+use raft_types::{AttemptAddress, Feature, Outcome, Rejection, limits};
 
 use super::context::Context;
 use super::numbered::required;

@@ -1,4 +1,4 @@
-use raft_types::current::Rejection;
+use raft_types::Rejection;
 use raft_types::records::IncidentKind;
 
 use crate::fault::Fault;

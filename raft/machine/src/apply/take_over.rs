@@ -3,10 +3,10 @@
 //! A bucket with Object Lock is versioned and external content has no lock, so no locked version is ever removed here.
 
 use raft_types::commands::{CopiedContent, CopiedOriginal, ReplaceBlobs, TakeOver, UploadTarget};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::TransferKey;
 use raft_types::records::{BucketRecord, Content, ObjectAttributes, ObjectRecord, Original};
 use raft_types::reserved::is_portable;
+use raft_types::{Feature, Outcome, Rejection};
 
 use super::changes::ChangeKind;
 use super::commit::new_record;

@@ -4,13 +4,12 @@
 //! added only if the bucket has no version of it and no row in `origins`, so a client's write or delete always wins.
 
 use raft_types::commands::{ChangeTransfer, ExpireTarget, SaveTransfer, TransferChange};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{BucketKey, KeyRange, OriginKey, RowKey, SkippedKey, Table, TransferKey};
 use raft_types::records::{
     BucketRecord, Content, ObjectRecord, OriginRecord, Original, SkippedRecord, Tally, TransferPhase,
     TransferProgress, TransferRecord, TransferSpec, VersionName,
 };
-use raft_types::{BucketId, MillisUtc, ObjectKey, TransferId, limits};
+use raft_types::{BucketId, Feature, MillisUtc, ObjectKey, Outcome, Rejection, TransferId, limits};
 
 use super::context::Context;
 use super::counters::signed;

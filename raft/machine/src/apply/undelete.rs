@@ -1,7 +1,6 @@
 //! Puts whole rows of an earlier state back. The caller adds what a row refers to before the row itself.
 
 use raft_types::commands::NewReplica;
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{
     BlobKey, BucketDocumentsKey, BucketKey, BucketNameKey, KeyVersionKey, ManifestKey, OriginKey, PartKey,
     Table, TransferKey,
@@ -11,7 +10,9 @@ use raft_types::records::{
     Content, KeyRecord, ManifestRecord, OriginRecord, PartRecord, Tally, TransferRecord, VersionEntry,
     VersionName,
 };
-use raft_types::{BlobId, BucketId, ObjectKey, Released, UploadId, VersionId, limits};
+use raft_types::{
+    BlobId, BucketId, Feature, ObjectKey, Outcome, Rejection, Released, UploadId, VersionId, limits,
+};
 
 use super::context::Context;
 use super::counters::signed;

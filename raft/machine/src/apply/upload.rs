@@ -1,10 +1,9 @@
 //! Multipart uploads until they are completed or aborted.
 
 use raft_types::commands::{AbortUpload, CommitPart, CreateUpload, UploadTarget};
-use raft_types::current::{Outcome, Rejection};
 use raft_types::keys::{CompletionKey, KeyRange, ManifestKey, PartKey, Table, UploadKey};
 use raft_types::records::{ClassSet, DeadUpload, PartRecord, ReleaseSubject, UploadRecord};
-use raft_types::{Record, UploadId, limits};
+use raft_types::{Outcome, Record, Rejection, UploadId, limits};
 
 use super::context::Context;
 use super::counters::signed;

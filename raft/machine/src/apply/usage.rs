@@ -4,10 +4,9 @@
 //! crashes forfeits the rest and a budget is never exceeded.
 
 use raft_types::commands::{AddUsage, ReportUsage};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::{GrantKey, KeyRange, Table, UsageKey};
-use raft_types::limits;
 use raft_types::records::{Counts, GrantRecord, Resource, Subject, UsageRecord, UsageSample};
+use raft_types::{Feature, Outcome, Rejection, limits};
 
 use super::context::Context;
 use super::stop::Stop;

@@ -1,11 +1,10 @@
 //! Managed users, and logouts of the console.
 
 use raft_types::commands::{LogOut, PutFormerName, PutPerson, PutUser};
-use raft_types::current::{Feature, Outcome, PersonKey, Rejection};
-use raft_types::keys::{FormerNameKey, KeyRange, LogoutKey, PrincipalKey, Table};
+use raft_types::keys::{FormerNameKey, KeyRange, LogoutKey, PersonKey, PrincipalKey, Table};
 use raft_types::records::{LogoutRecord, UserRecord};
 use raft_types::teams::EntityKind;
-use raft_types::{Record, limits};
+use raft_types::{Feature, Outcome, Record, Rejection, limits};
 
 use super::context::Context;
 use super::stop::Stop;

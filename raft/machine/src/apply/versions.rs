@@ -4,14 +4,13 @@
 //! if a key has no current row, its newest entry in `versions`, if any, is a delete marker. `null_versions` points to
 //! the null version when it is stored in `versions`.
 
-use raft_types::current::Rejection;
 use raft_types::history::RemovedVersionKey;
 use raft_types::keys::{CurrentKey, NullVersionKey, VersionKey};
 use raft_types::records::{
     BucketRecord, DefaultRetention, DeleteMarker, IncidentKind, NullVersionRecord, ObjectRecord,
     VersionEntry, VersionName, Versioning,
 };
-use raft_types::{BucketId, Gone, MillisUtc, ObjectKey, PrincipalName, Record, VersionId, limits};
+use raft_types::{BucketId, Gone, MillisUtc, ObjectKey, PrincipalName, Record, Rejection, VersionId, limits};
 
 use super::changes::ChangeKind;
 use super::class;

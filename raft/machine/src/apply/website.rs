@@ -1,7 +1,7 @@
 //! The custom host names of websites.
 
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::website::{AssignHost, WebsiteHostKey, WebsiteHostRecord};
+use raft_types::{Feature, Outcome, Rejection};
 
 use super::context::Context;
 use super::stop::Stop;

@@ -1,13 +1,12 @@
 //! Validates the blobs that a request wrote against epochs, backends and keys, then inserts their rows.
 
 use raft_types::commands::{NewBlob, NewReplica, Written};
-use raft_types::current::{Feature, Rejection};
 use raft_types::keys::{BackendKey, BlobKey, EpochKey, KeyVersionKey, WorkKey};
 use raft_types::records::{
     BackendState, BlobContent, BlobRecord, BucketRecord, Content, DeathCause, Frame, KeyState,
     PendingAttempt, Piece, Pieces, Replica, ReplicaState, Suite, WorkKind, WorkRecord,
 };
-use raft_types::{BlobAttempt, BlobId, BucketId, limits};
+use raft_types::{BlobAttempt, BlobId, BucketId, Feature, Rejection, limits};
 
 use super::adopt;
 use super::attempts::{self, Discarded};

@@ -6,12 +6,11 @@ mod site_window;
 mod walk;
 
 use bytes::Bytes;
-use raft_types::current::{Row, Table};
 use raft_types::history::{
     HistoryKey, HistoryRecord, RemovalKey, RemovedVersion, RemovedVersionKey, SnapshotKey, SnapshotName,
     SnapshotRecord, TimeMarkKey, Window,
 };
-use raft_types::keys::{BucketCountersKey, BucketKey, KeyRange};
+use raft_types::keys::{BucketCountersKey, BucketKey, KeyRange, RowKey, Table};
 use raft_types::records::BucketRecord;
 use raft_types::{BucketId, IncarnationCounter, MillisUtc, ObjectKey, VersionId};
 
@@ -105,7 +104,7 @@ pub fn position_at(
         return Ok(None);
     }
     let later = KeyRange {
-        lower: second.encode_key(),
+        lower: second.to_bytes(),
         ..KeyRange::under(Table::TimeMarks, &bucket)
     };
     // Changes with stale marks count as made at the time of the rewind.
@@ -226,7 +225,7 @@ pub fn has_expired(
 
 pub(crate) fn marks_before(bucket: BucketId, time: MillisUtc) -> KeyRange {
     KeyRange {
-        upper: TimeMarkKey { bucket, time }.encode_key(),
+        upper: TimeMarkKey { bucket, time }.to_bytes(),
         ..KeyRange::under(Table::TimeMarks, &bucket)
     }
 }

@@ -1,9 +1,8 @@
 //! Finds what a rewind of cluster time has left in the future of a bucket's history.
 
 use raft_types::commands::ClockRewind;
-use raft_types::current::{Row, Table};
 use raft_types::history::{HistoryKey, HistoryRecord, RemovalKey, TimeMarkKey};
-use raft_types::keys::KeyRange;
+use raft_types::keys::{KeyRange, RowKey, Table};
 use raft_types::{BucketId, MillisUtc};
 
 use crate::clock::{clock, clock_rewind};
@@ -32,7 +31,7 @@ pub(crate) fn is_ahead(bucket: BucketId, record: &HistoryRecord, now: MillisUtc)
 pub(crate) fn marks_after(bucket: BucketId, time: MillisUtc) -> KeyRange {
     let time = time.plus_millis(1);
     KeyRange {
-        lower: TimeMarkKey { bucket, time }.encode_key(),
+        lower: TimeMarkKey { bucket, time }.to_bytes(),
         ..KeyRange::under(Table::TimeMarks, &bucket)
     }
 }

@@ -1,9 +1,8 @@
 //! A bucket at a position: for each key, the newest entry that was written before the position and not yet removed.
 
 use bytes::Bytes;
-use raft_types::current::Row;
 use raft_types::history::{RemovedVersion, RemovedVersionKey};
-use raft_types::keys::{CurrentKey, KeyRange, VersionKey};
+use raft_types::keys::{CurrentKey, KeyRange, RowKey, VersionKey};
 use raft_types::records::{Content, ObjectRecord, VersionEntry};
 use raft_types::{BucketId, ObjectKey, VersionId};
 
@@ -153,7 +152,7 @@ impl<'a, T: ReadTables> Walk<'a, T> {
 }
 
 /// The key of a table with the layout of `versions`.
-trait EntryKey: Row {
+trait EntryKey: RowKey {
     fn from_parts(parts: VersionKey) -> Self;
     fn into_parts(self) -> VersionKey;
     /// The row's entry, unless it was removed before the position.
@@ -246,7 +245,7 @@ impl<C: Cursor, K: EntryKey> Entries<C, K> {
                         version,
                         ..head.clone()
                     })
-                    .encode_key(),
+                    .to_bytes(),
                 )?;
             } else {
                 self.step()?;

@@ -1,6 +1,6 @@
 //! The invariant of dropped documents.
 
-use raft_types::current::Feature;
+use raft_types::Feature;
 use raft_types::document::DocumentKey;
 use raft_types::history::DroppedDocumentsKey;
 use raft_types::rules::dropped_with_bucket;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use raft_types::current::DocumentKind;
 use raft_types::feed::{FeedEventKey, FeedKey, FormerRulesKey};
+use raft_types::records::DocumentKind;
 
 use super::world::list;
 use crate::fault::Fault;

@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_types::BucketId;
 use raft_types::commands::ClockRewind;
-use raft_types::current::Row;
 use raft_types::history::{
     HistoryKey, HistoryRecord, RemovalKey, RemovalRecord, RemovedVersion, RemovedVersionKey, SnapshotKey,
     SnapshotRecord, TimeMark, TimeMarkKey,
 };
-use raft_types::keys::{BucketCountersKey, BucketKey};
+use raft_types::keys::{BucketCountersKey, BucketKey, RowKey};
 use raft_types::records::{Content, VersionEntry};
 
 use super::world::{World, list, map};
@@ -172,7 +171,7 @@ impl Rows {
         let bucket = removal.bucket;
         let record = self.records.get(&HistoryKey { bucket });
         let mut snapshots = self.snapshots.iter().filter(|(key, _)| key.bucket == bucket);
-        record.is_some_and(|record| removal.encode_key() < record.cursor)
+        record.is_some_and(|record| removal.to_bytes() < record.cursor)
             && !snapshots.any(|(_, snapshot)| snapshot.holds(removal.version, removal.position))
     }
 }

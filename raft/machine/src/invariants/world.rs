@@ -1,12 +1,11 @@
 use std::collections::BTreeMap;
 
 use raft_types::Outcome;
-use raft_types::current::Row;
 use raft_types::keys::{
     BackendCountersKey, BackendKey, BackendNameKey, BlobKey, BucketCountersKey, BucketKey, BucketNameKey,
     CompletionDueKey, CompletionKey, CurrentKey, EpochKey, FindingKey, GarbageKey, IncarnationKey,
     IncidentKey, KeyRange, KeyVersionKey, ManifestKey, NodeKey, NodeNameKey, NullVersionKey, OriginKey,
-    OutcomeKey, PartKey, ReleaseKey, ReservationKey, SessionKey, TokenKey, TransferKey, UploadKey,
+    OutcomeKey, PartKey, ReleaseKey, ReservationKey, RowKey, SessionKey, TokenKey, TransferKey, UploadKey,
     VersionKey, WorkKey, WrapKey,
 };
 use raft_types::records::{
@@ -66,26 +65,12 @@ pub struct World {
     pub origins: BTreeMap<OriginKey, OriginRecord>,
 }
 
-pub(super) fn list<K: Row>(tables: &impl ReadTables) -> Result<Vec<(K, K::Record)>, Fault> {
-    rows::page(tables, &KeyRange::of_table(K::table()), None, usize::MAX)
+pub(super) fn list<K: RowKey>(tables: &impl ReadTables) -> Result<Vec<(K, K::Record)>, Fault> {
+    rows::page(tables, &KeyRange::of_table(K::TABLE), None, usize::MAX)
 }
 
-pub(super) fn map<K: Row + Ord>(tables: &impl ReadTables) -> Result<BTreeMap<K, K::Record>, Fault> {
+pub(super) fn map<K: RowKey + Ord>(tables: &impl ReadTables) -> Result<BTreeMap<K, K::Record>, Fault> {
     Ok(list(tables)?.into_iter().collect())
-}
-
-fn outcomes(tables: &impl ReadTables) -> Result<BTreeMap<OutcomeKey, Outcome>, Fault> {
-    let rows = list::<raft_types::current::OutcomeKey>(tables)?.into_iter();
-    let released = rows.map(|(key, outcome)| {
-        (
-            OutcomeKey {
-                session: key.session,
-                seq: key.seq,
-            },
-            outcome.into(),
-        )
-    });
-    Ok(released.collect())
 }
 
 impl World {
@@ -116,7 +101,7 @@ impl World {
             backend_names: map(tables)?,
             backend_counters: map(tables)?,
             sessions: map(tables)?,
-            outcomes: outcomes(tables)?,
+            outcomes: map(tables)?,
             epochs: map(tables)?,
             reservations: map(tables)?,
             incarnations: map(tables)?,

@@ -1,9 +1,8 @@
 //! Backend states and counters.
 
 use raft_types::commands::{ActivateBackend, AttachBackend, SetBackendState};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::{BackendCounters, BackendRecord, BackendState, EpochRecord};
-use raft_types::{BackendId, BackendName};
+use raft_types::{BackendId, BackendName, Feature, Outcome, Rejection};
 
 use super::blob::Fate;
 use super::{Model, No, malformed};

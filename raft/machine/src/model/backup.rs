@@ -1,7 +1,7 @@
 //! Backup records.
 
+use raft_types::Outcome;
 use raft_types::commands::CompleteBackup;
-use raft_types::current::Outcome;
 use raft_types::records::{BackupMark, BackupsRecord};
 
 use super::{Model, No, malformed};

@@ -1,12 +1,11 @@
 //! Buckets and their counters.
 
 use raft_types::commands::{CreateBucket, DeleteBucket, SetVersioning};
-use raft_types::current::{DocumentKind, Feature, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{
-    BucketCounters, BucketRecord, DeadUpload, ReleaseSubject, VersionEntry, Versioning,
+    BucketCounters, BucketRecord, DeadUpload, DocumentKind, ReleaseSubject, VersionEntry, Versioning,
 };
-use raft_types::{BucketId, BucketName, UploadId};
+use raft_types::{BucketId, BucketName, Feature, Outcome, Rejection, UploadId};
 
 use super::{Model, No, malformed};
 

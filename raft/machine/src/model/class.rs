@@ -1,9 +1,8 @@
 //! Storage classes: transitions, and the way from a manifest's classes to its parts.
 
 use raft_types::commands::{ExpireTarget, RelabelParts, SetClass};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::{BlobRecord, ClassCount, ClassSet, Content, StorageClass};
-use raft_types::{BucketId, Released, UploadId, limits};
+use raft_types::{BucketId, Feature, Outcome, Rejection, Released, UploadId, limits};
 
 use super::blob::Blob;
 use super::object::check_size;

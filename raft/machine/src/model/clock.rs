@@ -2,9 +2,8 @@
 //! commands in between.
 
 use raft_types::commands::{ClockRewind, RewindClock};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::rules::JobRow;
-use raft_types::{BucketId, Record};
+use raft_types::{BucketId, Feature, Outcome, Record, Rejection};
 
 use super::{Model, No};
 

@@ -4,14 +4,13 @@ use raft_types::commands::{
     BindCluster, DeclaredBucket, DismissIncident, ProposeSettings, RaiseFeatureLevel, RegisterNode,
     RemoveNode, SettingsProposal,
 };
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{
     CountersRecord, Identity, IncarnationRecord, NodeRecord, SealCause, SettingsRecord, VoteWish,
 };
 use raft_types::{
-    Digest, DiskId, FeatureLevel, Incarnation, IncarnationCounter, MillisUtc, NodeId, NodeName, RowId,
-    SessionId, SettingsVerdict, limits,
+    Digest, DiskId, Feature, FeatureLevel, Incarnation, IncarnationCounter, MillisUtc, NodeId, NodeName,
+    Outcome, Rejection, RowId, SessionId, SettingsVerdict, limits,
 };
 
 use super::{Incident, Model, No, malformed};

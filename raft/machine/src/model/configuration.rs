@@ -1,10 +1,9 @@
 //! Bucket configuration and the attributes of versions.
 
 use raft_types::commands::{BucketTarget, ChangeObject, ConfigureBucket, ObjectChange, SetBucketOwner};
-use raft_types::current::{DocumentKind, Feature, Outcome, Rejection};
 use raft_types::keys::Table;
-use raft_types::records::{BucketDocument, Content, Retention, Versioning};
-use raft_types::{BucketId, limits};
+use raft_types::records::{BucketDocument, Content, DocumentKind, Retention, Versioning};
+use raft_types::{BucketId, Feature, Outcome, Rejection, limits};
 
 use super::object::check_size;
 use super::{Model, No};

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use raft_types::commands::Release;
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::{
     BlobList, ClassSet, Content, DeadUpload, PartRecord, Piece, ReleaseRecord, ReleaseSubject,
 };
-use raft_types::{BlobId, BucketId, PartNumber, Released, SessionId, UploadId, limits};
+use raft_types::{
+    BlobId, BucketId, Feature, Outcome, PartNumber, Rejection, Released, SessionId, UploadId, limits,
+};
 
 use super::{Model, No};
 

@@ -1,10 +1,9 @@
 //! Bucket configuration that the settings declare.
 
 use raft_types::commands::{BucketTarget, DeclaredBucket, ProposeDeclarations, SetVersioning};
-use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{BucketDocument, Declaration};
-use raft_types::{BucketId, limits};
+use raft_types::{BucketId, Command, Feature, Outcome, Rejection, limits};
 
 use super::{Model, No, malformed};
 

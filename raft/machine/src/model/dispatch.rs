@@ -1,6 +1,6 @@
 //! Passes each command to the model of its family.
 
-use raft_types::current::{Command, Feature, Outcome, Rejection};
+use raft_types::{Command, Feature, Outcome, Rejection};
 
 use super::{Model, No, malformed};
 

@@ -1,7 +1,8 @@
 //! Which buckets have a website or notification rules. Texts and replication rules are not modelled.
 
-use raft_types::current::{DocumentKind, Feature, Outcome};
 use raft_types::document::PutDocument;
+use raft_types::records::DocumentKind;
+use raft_types::{Feature, Outcome};
 
 use super::{Model, No, malformed};
 

@@ -1,9 +1,8 @@
 //! Draining and abandoning backends.
 
 use raft_types::commands::{AbandonReplicas, DrainBackend};
-use raft_types::current::{Feature, Outcome, Rejection};
-use raft_types::limits;
 use raft_types::records::{BackendState, Drain, DrainGoal, WorkRecord};
+use raft_types::{Feature, Outcome, Rejection, limits};
 
 use super::blob::Fate;
 use super::{Model, No, malformed};

@@ -1,8 +1,7 @@
 //! Compare-and-set for the settings of buckets and versions.
 
 use raft_types::commands::{BucketTarget, ChangeObject, ConfigureBucket, Edit, IfUnchanged, ObjectChange};
-use raft_types::current::{Command, Feature, Outcome, Rejection};
-use raft_types::{Digest, Record};
+use raft_types::{Command, Digest, Feature, Outcome, Record, Rejection};
 use sha2::{Digest as _, Sha256};
 
 use super::object::as_object;

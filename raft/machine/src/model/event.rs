@@ -1,9 +1,8 @@
 //! Event notifications: one list that only grows, and a position in it for each endpoint.
 
 use raft_types::commands::AdvanceEvents;
-use raft_types::current::{Feature, Outcome};
 use raft_types::records::{Event, EventKind, EventsRecord, VersionName, Versioning};
-use raft_types::{BucketId, Committed, Gone, ObjectKey, Record, limits};
+use raft_types::{BucketId, Committed, Feature, Gone, ObjectKey, Outcome, Record, limits};
 
 use super::{Model, No, malformed};
 

@@ -1,9 +1,8 @@
 //! Lifecycle expiry: an ordinary delete, provided that the rules and the version are still as the job read them.
 
 use raft_types::commands::{DeleteTarget, ExpireObjects, ExpireTarget};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::{EventKind, VersionEntry};
-use raft_types::{BucketId, limits};
+use raft_types::{BucketId, Feature, Outcome, Rejection, limits};
 
 use super::object::name_of;
 use super::{Model, No, malformed};

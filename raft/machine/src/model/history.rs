@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_types::current::{DocumentKind, Feature, Outcome, Rejection};
 use raft_types::history::{
     CreateSnapshot, DeleteSnapshot, DeletedBucket, EvictHistory, ExpireHistory, HistoryChange, HistoryRecord,
     MAX_SNAPSHOTS, MAX_WINDOW, Point, RemovedVersion, Schedule, SnapshotName, SnapshotRecord, Window,
 };
-use raft_types::records::{BucketRecord, Content, ObjectRecord, VersionEntry};
-use raft_types::{BucketId, MillisUtc, ObjectKey, Released, VersionId};
+use raft_types::records::{BucketRecord, Content, DocumentKind, ObjectRecord, VersionEntry};
+use raft_types::{BucketId, Feature, MillisUtc, ObjectKey, Outcome, Rejection, Released, VersionId};
 
 use super::object::as_object;
 use super::{Model, No, malformed};

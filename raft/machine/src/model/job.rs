@@ -1,9 +1,8 @@
 //! Persistent state of background jobs.
 
 use raft_types::commands::{ControlJob, JobChange};
-use raft_types::current::{Feature, Outcome, Rejection};
-use raft_types::limits;
 use raft_types::records::JobRecord;
+use raft_types::{Feature, Outcome, Rejection, limits};
 
 use super::{Model, No, malformed};
 

@@ -1,11 +1,10 @@
 //! Bucket keys. A key wraps no data keys until every node can unwrap it and it is stored in the keyring.
 
 use raft_types::commands::{ActivateKey, ProveKey, PutBucketKey, RecordKeyring};
-use raft_types::current::{Outcome, Rejection};
 use raft_types::keys::{KeyVersionKey, Table};
 use raft_types::named_key::{SECRETS, base_of};
 use raft_types::records::{KeyRecord, KeyState, KeyringRecord};
-use raft_types::{BucketId, KeyVersion};
+use raft_types::{BucketId, KeyVersion, Outcome, Rejection};
 
 use super::{Model, No, malformed};
 

@@ -1,9 +1,8 @@
 //! Cluster incarnations.
 
-use raft_types::Incarnation;
 use raft_types::commands::{BeginLife, EndQuarantine};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::{IncarnationRecord, SealCause};
+use raft_types::{Feature, Incarnation, Outcome, Rejection};
 
 use super::{Model, No, malformed};
 

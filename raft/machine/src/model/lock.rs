@@ -1,8 +1,7 @@
 //! Object Lock: what protects a version, and for how long.
 
-use raft_types::current::{Feature, Outcome};
 use raft_types::records::{ObjectRecord, Retention, RetentionMode};
-use raft_types::{BucketId, MillisUtc};
+use raft_types::{BucketId, Feature, MillisUtc, Outcome};
 
 use super::{Model, No};
 

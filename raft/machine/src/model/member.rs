@@ -3,9 +3,8 @@
 use raft_types::commands::{
     IssueToken, JoinCluster, MemberChange, ReplaceNode, RetireNode, RevokeToken, SetNodeVote,
 };
-use raft_types::current::{Outcome, Rejection};
 use raft_types::records::{TokenRecord, VoteWish};
-use raft_types::{TokenId, limits};
+use raft_types::{Outcome, Rejection, TokenId, limits};
 
 use super::{Model, No, malformed};
 

@@ -1,6 +1,7 @@
 //! Commands that contain others. A standby site admits them, and one rejection takes back the whole.
 
-use raft_types::current::{Batch, Feature, Mirror, Outcome, Rejection};
+use raft_types::commands::{Batch, Mirror};
+use raft_types::{Feature, Outcome, Rejection};
 
 use super::{Model, No};
 

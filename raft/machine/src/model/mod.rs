@@ -78,21 +78,20 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_types::commands::Settle;
-use raft_types::current::{self, Envelope, Feature, Numbered, Outcome, Proposal, Rejection};
 use raft_types::keys::Table;
 use raft_types::named_key::{KeyName, NamedKeyRecord};
 use raft_types::records::{
     BackendRecord, BackupsRecord, BucketDocumentKind, BucketRecord, ClassSet, CompletionRecord, Content,
-    CountersRecord, DeathCause, EpochRecord, EventsRecord, FindingKind, FindingRecord, Identity,
-    IncarnationRecord, IncidentKind, JobRecord, KeyRecord, KeyringRecord, MasterKeyRecord, NodeRecord,
-    Original, PartRecord, PersonRecord, RebuildRecord, ReleaseRecord, ReservationRecord, SettingsRecord,
-    SkippedRecord, TokenRecord, TransferRecord, UploadRecord, VersionEntry,
+    CountersRecord, DeathCause, DocumentKind, EpochRecord, EventsRecord, FindingKind, FindingRecord,
+    Identity, IncarnationRecord, IncidentKind, JobRecord, KeyRecord, KeyringRecord, MasterKeyRecord,
+    NodeRecord, Original, PartRecord, PersonRecord, RebuildRecord, ReleaseRecord, ReservationRecord,
+    SettingsRecord, SkippedRecord, TokenRecord, TransferRecord, UploadRecord, VersionEntry,
 };
 use raft_types::secrets::{Replacement, SettingsFile};
 use raft_types::{
-    AttemptAddress, BackendId, BlobAttempt, BlobId, BucketId, EpochId, IncarnationCounter, KeyVersion,
-    MillisUtc, NodeId, ObjectKey, PartNumber, PrincipalName, Refusal, RowId, SessionId, TokenId, TransferId,
-    UploadId, VersionId, limits,
+    AttemptAddress, BackendId, BlobAttempt, BlobId, BucketId, Envelope, EpochId, Feature, IncarnationCounter,
+    KeyVersion, MillisUtc, NodeId, Numbered, ObjectKey, Outcome, PartNumber, PrincipalName, Proposal,
+    Refusal, Rejection, RowId, SessionId, TokenId, TransferId, UploadId, VersionId, limits,
 };
 
 use crate::apply::EntryContext;
@@ -134,7 +133,7 @@ pub struct Model {
     named_keys: BTreeMap<KeyName, NamedKeyRecord>,
     documents: BTreeMap<(BucketId, BucketDocumentKind), String>,
     /// The kinds that `PutDocument` has stored.
-    rules: BTreeMap<BucketId, BTreeSet<current::DocumentKind>>,
+    rules: BTreeMap<BucketId, BTreeSet<DocumentKind>>,
     lock_clock: Option<MillisUtc>,
     /// Without their tallies, which [`Model::transfer`] computes.
     transfers: BTreeMap<(BucketId, TransferId), TransferRecord>,

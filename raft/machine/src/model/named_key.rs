@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use raft_types::commands::PutBucketKey;
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::named_key::NamedKeyState::{Destroyed, Disabled, Enabled, Scheduled};
 use raft_types::named_key::{
@@ -11,7 +10,7 @@ use raft_types::named_key::{
     NamedVersion, SECRETS, base_of,
 };
 use raft_types::records::{Content, KeyRecord, KeyState, ObjectRecord, Retention};
-use raft_types::{BucketId, KeyVersion, VersionId};
+use raft_types::{BucketId, Feature, KeyVersion, Outcome, Rejection, VersionId};
 
 use super::{Model, No, malformed};
 

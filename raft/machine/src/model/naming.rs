@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use raft_types::current::{DeleteResult, Feature, Outcome};
 use raft_types::records::VersionName;
-use raft_types::{BucketId, ObjectKey, VersionId};
+use raft_types::{BucketId, DeleteResult, Feature, ObjectKey, Outcome, VersionId};
 
 use super::Model;
 

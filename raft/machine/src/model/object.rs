@@ -3,11 +3,13 @@
 use raft_types::commands::{
     CommitObject, Conditions, CopyReference, DeleteObjects, DeleteTarget, ETagCondition, NewObject,
 };
-use raft_types::current::{DeleteResult, Deletions, Outcome, Rejection};
 use raft_types::records::{
     ClassSet, Content, DeleteMarker, EventKind, ObjectRecord, VersionEntry, VersionName, Versioning,
 };
-use raft_types::{BucketId, Committed, Gone, ObjectKey, PrincipalName, Record, VersionId, limits};
+use raft_types::{
+    BucketId, Committed, DeleteResult, Deletions, Gone, ObjectKey, Outcome, PrincipalName, Record, Rejection,
+    VersionId, limits,
+};
 
 use super::event::delete_event;
 use super::{Model, No, malformed};

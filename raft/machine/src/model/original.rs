@@ -2,11 +2,10 @@
 //! over an import.
 
 use raft_types::commands::FoundOriginal;
-use raft_types::current::{Outcome, Rejection};
 use raft_types::records::{
     Content, ObjectAttributes, ObjectRecord, Original, Tally, VersionEntry, VersionName,
 };
-use raft_types::{BucketId, Gone, ObjectKey, TransferId};
+use raft_types::{BucketId, Gone, ObjectKey, Outcome, Rejection, TransferId};
 
 use super::object::{as_object, check_size};
 use super::transfer::check_length;

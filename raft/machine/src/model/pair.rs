@@ -1,12 +1,14 @@
 //! A site pair: one role for all covered buckets, and removals that follow. Only empty, versioned buckets are covered.
 
 use raft_types::commands::{BucketTarget, ChangeObject, ObjectChange};
-use raft_types::current::{Command, DeleteResult, Deletions, Feature, Outcome, Rejection};
 use raft_types::pair::removals::{Removal, Removals};
 use raft_types::pair::{PairChange, PairRecord, PairState};
 use raft_types::records::{ClassSet, ObjectRecord, RetentionMode, VersionEntry};
 use raft_types::replication::Rank;
-use raft_types::{BucketId, Committed, Gone, MillisUtc, ObjectKey};
+use raft_types::{
+    BucketId, Command, Committed, DeleteResult, Deletions, Feature, Gone, MillisUtc, ObjectKey, Outcome,
+    Rejection,
+};
 
 use super::object::{as_object, name_of};
 use super::replication::Arrival;

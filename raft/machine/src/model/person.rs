@@ -1,8 +1,7 @@
 //! People who have signed on.
 
 use raft_types::commands::PutPerson;
-use raft_types::current::{Feature, Outcome, Rejection};
-use raft_types::{Record, limits};
+use raft_types::{Feature, Outcome, Record, Rejection, limits};
 
 use super::{Model, No};
 

@@ -1,13 +1,12 @@
 //! Rebuilds: adopted data, report entries, and operations that are blocked until the rebuild is accepted.
 
 use raft_types::commands::{Adopt, AdoptBackend, AdoptBucket, BeginRebuild, NewReplica, PutBucketKey};
-use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::named_key::base_of;
 use raft_types::records::{
     BackendRecord, BackendState, BucketRecord, FindingKind, FindingRecord, Identity, IncarnationRecord,
     KeyRecord, KeyState, RebuildRecord, VersionEntry, Versioning,
 };
-use raft_types::{Incarnation, Released, SessionId, limits};
+use raft_types::{Command, Feature, Incarnation, Outcome, Rejection, Released, SessionId, limits};
 
 use super::{Model, No, malformed};
 

@@ -4,9 +4,8 @@ use raft_types::commands::{
     AddReplica, ClearSuspect, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts, MarkSuspect,
     RemoveReplica,
 };
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::{BackendState, DeathCause, WorkRecord};
-use raft_types::{BlobAttempt, BlobId, limits};
+use raft_types::{BlobAttempt, BlobId, Feature, Outcome, Rejection, limits};
 
 use super::blob::{Blob, Death, Fate, Replica, replica_of};
 use super::{Model, No, malformed};

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_types::commands::{AbortUpload, Acl, ChangeObject, ObjectChange, TagSet};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::{
     DeathCause, DeleteMarker, EventKind, RetentionMode, VersionEntry, VersionName, Versioning,
 };
@@ -13,7 +12,9 @@ use raft_types::replication::{
     MAX_AHEAD, MAX_CLOCK_ERROR, Origin, Rank, Removal, Replica, ReplicaAttributes, ReplicaWrite,
     ReplicatedContent, ReplicationChange, Revisions, TrackedRecord,
 };
-use raft_types::{BucketId, Committed, ETag, Gone, MillisUtc, ObjectKey, VersionId, limits};
+use raft_types::{
+    BucketId, Committed, ETag, Feature, Gone, MillisUtc, ObjectKey, Outcome, Rejection, VersionId, limits,
+};
 
 use super::event::delete_event;
 use super::object::{as_object, name_of};

@@ -1,9 +1,8 @@
 //! Reservations under quotas.
 
 use raft_types::commands::{Reserve, TrimReservation};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::{BackendState, EpochRecord};
-use raft_types::{AttemptAddress, BackendId, EpochId, limits};
+use raft_types::{AttemptAddress, BackendId, EpochId, Feature, Outcome, Rejection, limits};
 
 use super::{Model, No, malformed};
 use crate::queries::{EpochState, Occupancy};

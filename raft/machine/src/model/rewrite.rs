@@ -1,8 +1,8 @@
 //! Rewrites: a version or part gets new blobs and keeps its id, time, metadata and locks.
 
 use raft_types::commands::ReplaceBlobs;
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::{ClassSet, Content};
+use raft_types::{Feature, Outcome, Rejection};
 
 use super::blob::{content_of, pieces_of};
 use super::object::check_size;

@@ -1,8 +1,7 @@
 //! The stamps of single sign-on roles.
 
-use raft_types::Digest;
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::RoleStamp;
+use raft_types::{Digest, Feature, Outcome, Rejection};
 
 use super::{Model, No, malformed};
 

@@ -1,11 +1,10 @@
 //! Rotation and deletion of keys.
 
 use raft_types::commands::{PutMasterKey, RewrapBucketKeys, RewrapDataKeys};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::named_key::base_of;
 use raft_types::records::{KeyState, MasterKeyRecord};
-use raft_types::{BucketId, limits};
+use raft_types::{BucketId, Feature, Outcome, Rejection, limits};
 
 use super::{Model, No, malformed};
 

@@ -1,11 +1,10 @@
 //! Key replacements, revocations, and the accepted settings file.
 
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::Table;
-use raft_types::limits;
 use raft_types::secrets::{
     ChangeSecrets, Phase, Plan, Replacement, ReplacementKind, ReportFile, SettingsFile, Step,
 };
+use raft_types::{Feature, Outcome, Rejection, limits};
 
 use super::{Model, No, malformed};
 

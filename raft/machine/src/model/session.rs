@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use raft_types::commands::{CloseEpoch, OpenSession, RecordSweep, SealEpoch, SealSession};
-use raft_types::current::{Outcome, Rejection};
 use raft_types::records::{
     BackendState, Closing, EpochRecord, IncarnationRecord, ReleaseSubject, Seal, SealCause, SessionRecord,
     Sweep, SweepPass,
 };
-use raft_types::{BackendId, EpochId, IncarnationCounter, SessionId, limits};
+use raft_types::{BackendId, EpochId, IncarnationCounter, Outcome, Rejection, SessionId, limits};
 
 use super::{Model, No};
 use crate::queries::EpochState;

@@ -1,9 +1,8 @@
 //! Shards of erasure-coded blobs.
 
 use raft_types::commands::{AddShards, NewShard, RetireReplica};
-use raft_types::current::{Feature, Outcome, Rejection};
-use raft_types::limits;
 use raft_types::records::{Coding, DeathCause};
+use raft_types::{Feature, Outcome, Rejection, limits};
 
 use super::blob::{Blob, Fate, Replica, replica_of};
 use super::{Model, No, malformed};

@@ -1,9 +1,8 @@
 //! The protected window of a site pair, and the return of a bucket's own.
 
-use raft_types::BucketId;
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::history::{HistoryChange, ImposedWindow, SiteWindow, Window};
 use raft_types::pair::PairState;
+use raft_types::{BucketId, Feature, Outcome, Rejection};
 
 use super::{Model, No};
 

@@ -1,11 +1,10 @@
 //! Take-overs: a transfer adds to the history of a key for as long as the newest entry is its own.
 
 use raft_types::commands::{CopiedContent, CopiedOriginal, TakeOver, UploadTarget};
-use raft_types::current::{Outcome, Rejection};
 use raft_types::records::{
     Content, DeleteMarker, ObjectRecord, Original, ReleaseSubject, VersionEntry, VersionName, Versioning,
 };
-use raft_types::{BucketId, TransferId, VersionId};
+use raft_types::{BucketId, Outcome, Rejection, TransferId, VersionId};
 
 use super::object::check_size;
 use super::{Model, No};
@@ -18,7 +17,7 @@ impl Model {
         command: &TakeOver,
     ) -> Result<Outcome, No> {
         if command.skips_default_retention {
-            self.require(raft_types::current::Feature::Safeguards)?;
+            self.require(raft_types::Feature::Safeguards)?;
         }
         if self.original(bucket, id, &command.key) != command.expected {
             return Err(Rejection::Changed.into());

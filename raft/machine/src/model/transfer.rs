@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use raft_types::commands::{ChangeTransfer, SaveTransfer, TransferChange};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::{
     Content, SkippedRecord, Tally, TransferPhase, TransferProgress, TransferRecord, TransferSpec,
 };
-use raft_types::{BackendId, BucketId, MillisUtc, TransferId, limits};
+use raft_types::{BackendId, BucketId, Feature, MillisUtc, Outcome, Rejection, TransferId, limits};
 
 use super::{Model, No, malformed};
 

@@ -1,13 +1,14 @@
 //! Restores and purges of versions, and restores of deleted buckets.
 
-use raft_types::current::{DeleteResult, Deletions, Feature, Outcome, Rejection};
 use raft_types::history::{MAX_RESTORED_BLOBS, MAX_TARGETS, RestoreTarget, VersionTarget};
 use raft_types::keys::Table;
 use raft_types::records::{
     BucketDocument, BucketDocumentKind, Content, Event, EventKind, ObjectRecord, VersionEntry, VersionName,
     Versioning,
 };
-use raft_types::{BucketId, BucketName, Gone, Released};
+use raft_types::{
+    BucketId, BucketName, DeleteResult, Deletions, Feature, Gone, Outcome, Rejection, Released,
+};
 
 use super::event::delete_event;
 use super::object::{as_object, check_size, name_of};

@@ -7,13 +7,13 @@ use raft_types::commands::{
     AbortUpload, CommitPart, CompleteUpload, CreateUpload, ExpireCompletions, NewObject, PartsDigest,
     UploadTarget,
 };
-use raft_types::current::{Outcome, Rejection};
 use raft_types::records::{
     ClassSet, CompletionRecord, Content, DeadUpload, EventKind, ManifestRecord, PartRecord, Piece,
     ReleaseSubject, UploadRecord,
 };
 use raft_types::{
-    BucketId, Committed, Digest, MillisUtc, ObjectKey, PartNumber, Record, Released, UploadId, limits,
+    BucketId, Committed, Digest, MillisUtc, ObjectKey, Outcome, PartNumber, Record, Rejection, Released,
+    UploadId, limits,
 };
 
 use super::blob::{content_of, pieces_of};

@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 
 use raft_types::commands::{NewBlob, NewReplica, Written};
-use raft_types::current::{Feature, Rejection};
 use raft_types::records::{
     BackendState, BlobContent, BucketRecord, Content, DeathCause, Frame, KeyState, PendingAttempt, Piece,
     Suite, WorkRecord,
 };
-use raft_types::{AttemptAddress, BlobAttempt, BucketId, limits};
+use raft_types::{AttemptAddress, BlobAttempt, BucketId, Feature, Rejection, limits};
 
 use super::blob::{Fate, content_of, replica_of};
 use super::replica::GivenUp;

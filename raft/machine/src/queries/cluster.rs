@@ -1,15 +1,14 @@
 //! Cluster identity, nodes and other cluster-wide records.
 
-use raft_types::current::{Feature, RevisionKey};
 use raft_types::keys::{
     BackupsKey, CountersKey, IdentityKey, IncarnationKey, IncidentKey, KeyRange, NodeKey, NodeNameKey,
-    SettingsKey, Table, TokenKey,
+    RevisionKey, SettingsKey, Table, TokenKey,
 };
 use raft_types::records::{
     BackupsRecord, CountersRecord, Identity, IncarnationRecord, IncidentRecord, NodeRecord, SettingsRecord,
     TokenRecord,
 };
-use raft_types::{IncarnationCounter, NodeId, NodeName, RowId, TokenId};
+use raft_types::{Feature, IncarnationCounter, NodeId, NodeName, RowId, TokenId};
 
 use crate::fault::Fault;
 use crate::port::ReadTables;
@@ -50,10 +49,7 @@ pub fn incarnations(tables: &impl ReadTables) -> Result<Vec<(IncarnationCounter,
 
 /// Index of the last entry that changed a small table; 0 if none did. Kept for `buckets`, `backends`,
 /// `settings`, `keys`, `principals` and `nodes`.
-pub fn revision(
-    tables: &impl ReadTables,
-    table: impl Into<raft_types::current::Table>,
-) -> Result<u64, Fault> {
+pub fn revision(tables: &impl ReadTables, table: impl Into<raft_types::keys::Table>) -> Result<u64, Fault> {
     let table = table.into();
     Ok(rows::get(tables, &RevisionKey { table })?.map_or(0, |revision| revision.index))
 }

@@ -1,10 +1,9 @@
 //! Bucket documents, the lock clock and the event queue.
 
-use raft_types::current::{DocumentKind, Table};
 use raft_types::document::{DocumentKey, DocumentRecord, KINDS};
 use raft_types::history::{DroppedDocuments, DroppedDocumentsKey, HistoryKey};
-use raft_types::keys::{BucketDocumentsKey, EventQueueKey, EventsKey, KeyRange, LockClockKey};
-use raft_types::records::{BucketDocument, EventQueueRecord, EventsRecord};
+use raft_types::keys::{BucketDocumentsKey, EventQueueKey, EventsKey, KeyRange, LockClockKey, Table};
+use raft_types::records::{BucketDocument, DocumentKind, EventQueueRecord, EventsRecord};
 use raft_types::rules::dropped_with_bucket;
 use raft_types::website::WebsiteHostKey;
 use raft_types::{BucketId, MillisUtc};

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use raft_types::keys::{KeyRange, PartKey, Table, TableKey};
+use raft_types::keys::{KeyRange, PartKey, RowKey, Table};
 use raft_types::limits::PARTS_PER_OFFSET;
 use raft_types::records::{Content, ManifestRecord, Piece};
 use raft_types::{BlobId, UploadId};

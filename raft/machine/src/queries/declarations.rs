@@ -1,9 +1,8 @@
 //! Bucket configuration that the cluster settings declare.
 
-use raft_types::BucketId;
 use raft_types::commands::BucketTarget;
-use raft_types::current::Command;
 use raft_types::records::Declaration;
+use raft_types::{BucketId, Command};
 
 use super::{bucket_documents, settings};
 use crate::fault::Fault;

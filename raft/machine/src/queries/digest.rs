@@ -14,7 +14,7 @@ use crate::port::{Cursor, ReadTables};
 pub struct StateDigest {
     /// SHA-256 over all rows in the order of their keys. Equal states have equal digests.
     pub digest: Digest,
-    /// How many rows each table of release 0.3.0 has; tables without rows are left out.
+    /// How many rows each table has; tables without rows are left out.
     pub rows: BTreeMap<Table, u64>,
 }
 
@@ -22,7 +22,7 @@ pub struct StateDigest {
 pub fn state_digest(tables: &impl ReadTables) -> Result<StateDigest, Fault> {
     let mut hash = Sha256::new();
     let mut rows = BTreeMap::new();
-    for &table in raft_types::current::Table::ALL {
+    for &table in Table::ALL {
         let range = raft_types::keys::KeyRange::of_table(table);
         let mut cursor = tables.cursor(&range.lower, &range.upper)?;
         let mut count = 0_u64;
@@ -34,9 +34,7 @@ pub fn state_digest(tables: &impl ReadTables) -> Result<StateDigest, Fault> {
             count += 1;
             cursor.next()?;
         }
-        if count > 0
-            && let Some(table) = table.released()
-        {
+        if count > 0 {
             rows.insert(table, count);
         }
     }

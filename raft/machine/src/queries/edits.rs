@@ -3,10 +3,9 @@
 use raft_types::commands::{
     Acl, BucketTarget, ChangeObject, ConfigureBucket, Edit, IfUnchanged, ObjectChange, TagSet,
 };
-use raft_types::current::{Command, Feature};
 use raft_types::keys::VersionKey;
 use raft_types::records::{ObjectRecord, VersionEntry};
-use raft_types::{Digest, Record};
+use raft_types::{Command, Digest, Feature, Record};
 use sha2::{Digest as _, Sha256};
 
 use super::{bucket, bucket_documents, current, has_feature};

@@ -1,6 +1,6 @@
 //! Epochs: which accept writes, and which are due for a sweep.
 
-use raft_types::keys::{EpochKey, KeyRange, Table, TableKey};
+use raft_types::keys::{EpochKey, KeyRange, RowKey, Table};
 use raft_types::limits::ROWS_SCANNED;
 use raft_types::records::{BackendState, EpochRecord, Seal, SessionRecord, SweepPass};
 use raft_types::{BackendId, EpochId, IncarnationCounter, SessionId};

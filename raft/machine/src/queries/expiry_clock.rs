@@ -1,8 +1,7 @@
 //! The stored expiry clock, by which data ends.
 
-use raft_types::MillisUtc;
-use raft_types::current::Feature;
 use raft_types::rules::JobRow;
+use raft_types::{Feature, MillisUtc};
 
 use super::cluster::has_feature;
 use crate::fault::Fault;

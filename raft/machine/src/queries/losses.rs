@@ -4,9 +4,8 @@
 //! per page.
 
 use bytes::Bytes;
-use raft_types::current::Row;
 use raft_types::history::RemovedVersionKey;
-use raft_types::keys::{BucketKey, KeyRange, Table, TableKey, UploadKey, VersionKey};
+use raft_types::keys::{BucketKey, KeyRange, RowKey, Table, UploadKey, VersionKey};
 use raft_types::records::{Content, ObjectRecord, ReplicaState, VersionEntry, VersionName};
 use raft_types::{BackendId, BlobId, BucketId, ObjectKey, UploadId, limits};
 
@@ -83,7 +82,7 @@ pub fn losses_with_history(
     from: &[u8],
     budget: usize,
 ) -> Result<LossPage, Fault> {
-    let range = KeyRange::of_table(RemovedVersionKey::table());
+    let range = KeyRange::of_table(RemovedVersionKey::TABLE);
     let mut removed = rows::scan::<_, RemovedVersionKey>(tables, &range)?;
     if !from.starts_with(&range.lower) {
         let mut page = losses(tables, gone, from, budget)?;
@@ -101,7 +100,7 @@ pub fn losses_with_history(
     removed.seek(from)?;
     while let Some((key, row)) = removed.take()? {
         if walk.budget == 0 {
-            walk.page.next = Some(key.encode_key());
+            walk.page.next = Some(key.to_bytes());
             break;
         }
         walk.budget -= 1;

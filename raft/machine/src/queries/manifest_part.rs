@@ -1,6 +1,6 @@
 //! Single parts of a completed multipart object, and upload completion records that are due to expire.
 
-use raft_types::keys::{CompletionDueKey, KeyRange, PartKey, Table, TableKey};
+use raft_types::keys::{CompletionDueKey, KeyRange, PartKey, RowKey, Table};
 use raft_types::limits::PARTS_PER_OFFSET;
 use raft_types::records::PartRecord;
 use raft_types::{MillisUtc, PartNumber, UploadId};

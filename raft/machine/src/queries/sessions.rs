@@ -1,9 +1,8 @@
 //! Sessions and the outcomes of their commands.
 
-use raft_types::SessionId;
-use raft_types::current::{Outcome, OutcomeKey};
-use raft_types::keys::{KeyRange, SessionKey, Table};
+use raft_types::keys::{KeyRange, OutcomeKey, SessionKey, Table};
 use raft_types::records::SessionRecord;
+use raft_types::{Outcome, SessionId};
 
 use crate::fault::Fault;
 use crate::port::ReadTables;

@@ -1,11 +1,10 @@
 //! Imports, migrations and exports.
 
-use raft_types::current::Feature;
 use raft_types::keys::{KeyRange, OriginKey, SkippedKey, Table, TransferKey, VersionKey};
 use raft_types::records::{
     BucketRecord, Content, ObjectRecord, OriginRecord, SkippedRecord, TransferRecord, VersionEntry,
 };
-use raft_types::{BackendId, BucketId, ObjectKey, TransferId, limits};
+use raft_types::{BackendId, BucketId, Feature, ObjectKey, TransferId, limits};
 
 use super::Lookup;
 use crate::fault::Fault;

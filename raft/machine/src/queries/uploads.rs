@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use raft_types::commands::UploadTarget;
-use raft_types::keys::{CompletionKey, KeyRange, PartKey, Table, TableKey, UploadKey, after_prefix};
+use raft_types::keys::{CompletionKey, KeyRange, PartKey, RowKey, Table, UploadKey, after_prefix};
 use raft_types::records::{CompletionRecord, PartRecord, UploadRecord};
 use raft_types::{BucketId, ObjectKey, PartNumber, UploadId};
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use raft_types::current::{PersonKey, Row};
 use raft_types::history::RemovedVersionKey;
 use raft_types::keys::{
-    CurrentKey, FormerNameKey, KeyRange, LogoutKey, PrincipalKey, Table, UploadKey, VersionKey,
+    CurrentKey, FormerNameKey, KeyRange, LogoutKey, PersonKey, PrincipalKey, RowKey, Table, UploadKey,
+    VersionKey,
 };
 use raft_types::records::{
     FormerNameRecord, Grantee, NameKind, ObjectAttributes, PersonRecord, UserRecord, VersionEntry,
@@ -36,7 +36,7 @@ pub fn person(tables: &impl ReadTables, name: &PrincipalName) -> Result<Option<P
 /// All people who have signed on, in the order of their user names.
 #[doc(hidden)]
 pub fn people(tables: &impl ReadTables) -> Result<Vec<(PrincipalName, PersonRecord)>, Fault> {
-    let rows = rows::page::<PersonKey>(tables, &KeyRange::of_table(PersonKey::table()), None, usize::MAX)?;
+    let rows = rows::page::<PersonKey>(tables, &KeyRange::of_table(PersonKey::TABLE), None, usize::MAX)?;
     Ok(rows.into_iter().map(|(key, person)| (key.name, person)).collect())
 }
 
@@ -81,7 +81,7 @@ pub fn object_grantees(tables: &impl ReadTables) -> Result<BTreeMap<String, (Buc
         }
     }
     let mut removed =
-        rows::scan::<_, RemovedVersionKey>(tables, &KeyRange::of_table(RemovedVersionKey::table()))?;
+        rows::scan::<_, RemovedVersionKey>(tables, &KeyRange::of_table(RemovedVersionKey::TABLE))?;
     while let Some((RemovedVersionKey(row), version)) = removed.take()? {
         if let VersionEntry::Object(object) = version.entry {
             note(row.bucket, row.key, object.attributes());
@@ -109,7 +109,7 @@ pub fn is_prefix_used(tables: &impl ReadTables, bucket: BucketId, prefix: &[u8])
     )
 }
 
-fn has_row<K: Row>(tables: &impl ReadTables, range: &KeyRange) -> Result<bool, Fault> {
+fn has_row<K: RowKey>(tables: &impl ReadTables, range: &KeyRange) -> Result<bool, Fault> {
     Ok(!rows::page::<K>(tables, range, None, 1)?.is_empty())
 }
 

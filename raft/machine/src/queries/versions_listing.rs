@@ -1,7 +1,7 @@
 //! Listing of all versions: the current ones and the noncurrent ones merged by key.
 
 use bytes::Bytes;
-use raft_types::keys::{CurrentKey, TableKey, VersionKey, after_prefix};
+use raft_types::keys::{CurrentKey, RowKey, VersionKey, after_prefix};
 use raft_types::records::{VersionEntry, VersionName};
 use raft_types::{BucketId, ObjectKey, VersionId};
 

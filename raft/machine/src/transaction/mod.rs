@@ -7,7 +7,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
-use raft_types::current::Table;
+use raft_types::keys::Table;
 
 use crate::port::{ReadTables, StorageFault};
 pub use cursor::MergedCursor;

@@ -11,8 +11,10 @@ use raft::{
     OpenOptions, Peering, Role, Session, SessionOptions, Store, SystemClock, Witness,
 };
 use raft_machine::queries;
-use raft_types::commands::{Command, CreateBucket};
-use raft_types::{BucketId, BucketName, Digest, JoinToken, NodeId, NodeName, Outcome, PrincipalName};
+use raft_types::commands::CreateBucket;
+use raft_types::{
+    BucketId, BucketName, Command, Digest, JoinToken, NodeId, NodeName, Outcome, PrincipalName,
+};
 use tempfile::TempDir;
 use tokio::sync::watch;
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use raft::{Divergence, NodeOptions, Role};
-use raft_types::current::Table;
+use raft_types::keys::Table;
 use raft_types::status_code::Code;
 use tempfile::TempDir;
 

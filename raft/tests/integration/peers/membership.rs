@@ -5,9 +5,9 @@ use std::time::Duration;
 use cluster_tests_kit::wait;
 use raft::{Error, MemberRole, MetadataHandle, NodeOptions, Overview, Session, Whereabouts};
 use raft_machine::queries;
-use raft_types::commands::{Command, IssueToken, ReplaceNode, RetireNode, SetNodeVote};
+use raft_types::commands::{IssueToken, ReplaceNode, RetireNode, SetNodeVote};
 use raft_types::records::VoteWish;
-use raft_types::{JoinToken, NodeId, Outcome};
+use raft_types::{Command, JoinToken, NodeId, Outcome};
 
 use crate::peers::cluster::{Cluster, LIMIT, create, exists, soon};
 

@@ -114,9 +114,6 @@ macro_rules! choice {
 
 /// What `choice` does with one variant.
 macro_rules! variant {
-    (field $binding:ident, $type:ty) => {
-        $binding
-    };
     (put $self:ident, $out:ident, $name:ident, $tag:literal, $variant:ident) => {
         if let $name::$variant = $self {
             return $crate::codec::put_bytes($tag, &[], $out);
@@ -205,70 +202,6 @@ macro_rules! numbered {
     };
 }
 
-/// Declares a `choice` or a `numbered` enum twice: as a `#[non_exhaustive]` enum with all variants, and in a module
-/// `released` as the exhaustive enum of release 0.3.0. Both have the same encoding. New variants go under `added`.
-/// `containing` names the field types that have a released form too.
-macro_rules! extensible {
-    (
-        $kind:ident $(containing $($nested:ident),+)?;
-        $(#[$meta:meta])*
-        pub enum $name:ident {
-            $( $(#[$variant_meta:meta])* $tag:literal => $variant:ident $( ( $type:ty ) )?, )*
-        }
-        added { $($added:tt)* }
-    ) => {
-        $crate::codec::$kind! {
-            $(#[$meta])*
-            #[non_exhaustive]
-            pub enum $name {
-                $( $(#[$variant_meta])* $tag => $variant $( ( $type ) )?, )*
-                $($added)*
-            }
-        }
-
-        #[allow(unused_imports, reason = "not every enum has fields")]
-        pub(crate) mod released {
-            use super::*;
-            $( use $crate::compat::{$($nested),+}; )?
-
-            $crate::codec::$kind! {
-                $(#[$meta])*
-                ///
-                /// The variants of release 0.3.0. The type of the same name in `current` has all of them.
-                pub enum $name {
-                    $( $(#[$variant_meta])* $tag => $variant $( ( $type ) )?, )*
-                }
-            }
-        }
-
-        impl From<released::$name> for $name {
-            fn from(released: released::$name) -> Self {
-                match released {
-                    $(
-                        released::$name::$variant $( ( $crate::codec::variant!(field value, $type) ) )? =>
-                            Self::$variant $( ( $crate::codec::variant!(field value, $type).into() ) )?,
-                    )*
-                }
-            }
-        }
-
-        impl $name {
-            /// The same value in the type of release 0.3.0; `None` for a later variant.
-            pub fn released(self) -> Option<released::$name> {
-                match self {
-                    $(
-                        Self::$variant $( ( $crate::codec::variant!(field value, $type) ) )? => Some(
-                            released::$name::$variant $( ( $crate::codec::variant!(field value, $type).into() ) )?
-                        ),
-                    )*
-                    #[allow(unreachable_patterns, reason = "an enum may have no added variant")]
-                    _ => None,
-                }
-            }
-        }
-    };
-}
-
 /// Lets a record stand as a field of another one.
 macro_rules! embedded {
     ($name:ident) => {
@@ -289,4 +222,4 @@ macro_rules! embedded {
     };
 }
 
-pub(crate) use {choice, embedded, extensible, numbered, record, variant};
+pub(crate) use {choice, embedded, numbered, record, variant};

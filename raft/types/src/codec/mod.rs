@@ -20,7 +20,7 @@ pub use error::{DecodeError, Problem};
 pub use raw::{Raw, Reader};
 pub use value::{Field, Value};
 
-pub(crate) use macros::{choice, embedded, extensible, numbered, record, variant};
+pub(crate) use macros::{choice, embedded, numbered, record, variant};
 pub(crate) use raw::{bytes_len, put_bytes, put_fixed64, put_length, put_varint, varint_len};
 
 /// A value with a protobuf encoding of its own: a row's value, a command, an outcome.

@@ -6,7 +6,7 @@ use super::secrets::ChangeSecrets;
 use super::*;
 use super::{IfUnchanged, PutPerson};
 use crate::address::BlobAttempt;
-use crate::codec::{extensible, record};
+use crate::codec::{choice, record};
 use crate::document::PutDocument;
 use crate::feed::{ChangeFeed, FeedChange};
 use crate::history::{ChangeHistory, HistoryChange};
@@ -16,8 +16,7 @@ use crate::pair::catalog::MirroredRecord;
 use crate::teams::PutEntity;
 use crate::website::AssignHost;
 
-extensible! {
-    choice;
+choice! {
     /// A numbered command of a session.
     pub enum Command {
         /// Registers a node or updates its address.
@@ -196,8 +195,7 @@ extensible! {
         220 => AddShards(AddShards),
         /// Removes a whole replica or a shard if the blob stays recoverable.
         221 => RetireReplica(RetireReplica),
-    }
-    added {
+
         /// See [`PutPerson`].
         175 => PutPerson(Box<PutPerson>),
         /// See [`IfUnchanged`].

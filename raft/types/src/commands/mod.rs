@@ -11,11 +11,11 @@ mod bucket;
 mod class;
 mod clock;
 mod cluster;
-pub(crate) mod command;
+mod command;
 mod configuration;
 mod declaration;
 mod edit;
-pub(crate) mod envelope;
+mod envelope;
 mod incarnation;
 mod job;
 mod key;
@@ -52,12 +52,14 @@ pub use cluster::{
     BindCluster, BoundNode, DismissIncident, ProposeSettings, RaiseFeatureLevel, RegisterNode, RemoveNode,
     SettingsProposal,
 };
+pub use command::{Batch, Command, Mirror};
 pub use configuration::{
     Acl, AdvanceEvents, AdvanceLockClock, BucketTarget, ChangeObject, ConfigureBucket, ExpireObjects,
     ExpireTarget, ObjectChange, TagSet,
 };
 pub use declaration::{DeclaredBucket, ProposeDeclarations};
 pub use edit::{Edit, IfUnchanged};
+pub use envelope::{Envelope, Numbered, Proposal};
 pub use incarnation::{BeginLife, EndQuarantine};
 pub use job::{ControlJob, JobChange, MoveCursor};
 pub use key::{
@@ -85,8 +87,6 @@ pub use upload::{
 };
 pub use usage::{AddUsage, ReportUsage, UsageEntry};
 pub use user::{LogOut, PutFormerName, PutPerson, PutUser};
-
-pub use crate::compat::{Command, Envelope, Numbered, Proposal};
 
 #[cfg(test)]
 mod tests;

@@ -11,9 +11,7 @@ use super::PutBucketKey;
 use super::command::Command;
 use crate::codec::{choice, numbered, record};
 use crate::ids::{BucketId, KeyVersion};
-use crate::keys::row::{Row, row};
-use crate::keys::table::Table;
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::keys::row_key;
 pub use crate::names::KeyName;
 use crate::names::PrincipalName;
 use crate::time::MillisUtc;
@@ -66,7 +64,7 @@ impl NamedKeyState {
     }
 }
 
-row! {
+row_key! {
     /// A named key. The row is never deleted, so names are not reused.
     NamedKeyKey in NamedKeys {
         /// Its name.
@@ -197,6 +195,7 @@ record! {
 mod tests {
     use super::*;
     use crate::Record;
+    use crate::keys::RowKey;
 
     #[test]
     fn encodings_are_stable() {
@@ -206,6 +205,6 @@ mod tests {
             command.encode().to_vec(),
             b"\xba\x0f\x07\x0a\x01k\x12\x02\x48\x05"
         );
-        assert_eq!(NamedKeyKey { name }.encode_key().to_vec(), b"\x88k");
+        assert_eq!(NamedKeyKey { name }.to_bytes().to_vec(), b"\x88k");
     }
 }

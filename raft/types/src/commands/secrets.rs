@@ -7,25 +7,23 @@ use bytes::Bytes;
 use super::ProposeDeclarations;
 use super::command::Command;
 use crate::codec::{choice, numbered, record};
-use crate::keys::row::{Row, row};
-use crate::keys::table::Table;
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::keys::row_key;
 use crate::{BucketId, Digest, KeyVersion, MillisUtc, NodeId, NodeName};
 
 /// The most credentials in one [`ChangeSecrets::Revoke`].
 pub const REVOKED_AT_ONCE: usize = 500;
 
-row! {
+row_key! {
     /// The running or last replacement of this incarnation.
     ReplacementKey in Replacement {} holds Replacement
 }
 
-row! {
+row_key! {
     /// The last configuration file that this incarnation accepted.
     SettingsFileKey in SettingsFile {} holds SettingsFile
 }
 
-row! {
+row_key! {
     /// A revoked or exposed credential. The row is never deleted.
     RevokedKey in Revoked {
         /// See [`Credential::id`].

@@ -7,11 +7,9 @@ use proptest::prelude::*;
 use sha2::{Digest as _, Sha256};
 
 use super::*;
-use crate::BlobAttempt;
 use crate::address::AttemptAddress;
 use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumScope, Crc64};
 use crate::codec::Record;
-use crate::current::{Command, Envelope, Proposal};
 use crate::digest::Digest;
 use crate::etag::ETag;
 use crate::feature_level::FeatureLevel;
@@ -20,12 +18,13 @@ use crate::ids::{
     EpochId, IncarnationCounter, KeyVersion, NodeId, PartNumber, RowId, SessionId, TokenId, UploadId,
     VersionId,
 };
-use crate::keys::{BlobKey, CurrentKey, TableKey};
+use crate::keys::{BlobKey, CurrentKey, RowKey};
 use crate::records::{
     BackendState, BlobContent, BlobRecord, Content, Frame, MetadataPair, ObjectRecord, Piece, Replica,
     ReplicaState, Sealing, StorageClass, Suite, SweepPass, SystemHeaders, VersionName, Versioning, VoteWish,
 };
 use crate::time::MillisUtc;
+use crate::{BlobAttempt, Command, Envelope, Proposal};
 
 fn address() -> AttemptAddress {
     AttemptAddress {
@@ -535,7 +534,6 @@ fn end_shortage_encoding_is_stable() {
 
 #[test]
 fn level_7_command_encoding_is_stable() {
-    use crate::current::Command;
     let owner = super::Edit::Owner(super::SetBucketOwner::new(BucketId(1), "a".parse().unwrap()));
     let checked = super::IfUnchanged::new(crate::Digest([7; 32]), owner);
     let person = super::PutPerson::new("a".parse().unwrap(), None);

@@ -39,7 +39,7 @@ choice! {
         6 => Forget(ObjectKeys),
         /// Forgets originals, and removes the versions that need them.
         7 => Remove(ObjectKeys),
-        /// Commits a copy or a deletion. Needs [`Feature::LiveTransfers`](crate::current::Feature::LiveTransfers).
+        /// Commits a copy or a deletion. Needs [`Feature::LiveTransfers`](crate::Feature::LiveTransfers).
         8 => TakeOver(Box<TakeOver>),
     }
 }

@@ -5,15 +5,16 @@
 //! never decreases and only an operator raises it (`holdfast admin cluster upgrade finalize`). Until then, every node can be
 //! downgraded to the previous release.
 //!
-//! [`crate::current::Feature`] lists the features with their levels. The first feature of a new level also raises
+//! [`Feature`] lists the features with their levels. The first feature of a new level also raises
 //! [`FeatureLevel::NEWEST`]. Never change the behaviour of a released level, because logs are replayed.
 
-pub(crate) mod feature;
+mod feature;
 
 use std::fmt;
 
+pub use feature::Feature;
+
 use crate::codec::{Problem, Raw, Value};
-pub use crate::compat::{Feature, FeatureV2};
 
 /// A feature level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -48,8 +49,8 @@ impl FeatureLevel {
 
     /// Whether this level enables `feature`.
     #[must_use]
-    pub fn has(self, feature: impl Into<feature::Feature>) -> bool {
-        self >= feature.into().since()
+    pub fn has(self, feature: Feature) -> bool {
+        self >= feature.since()
     }
 
     /// Returns this level if this release supports it.
@@ -99,10 +100,7 @@ mod tests {
 
     #[test]
     fn every_level_above_the_first_enables_a_feature() {
-        let levels: Vec<_> = feature::Feature::ALL
-            .iter()
-            .map(|feature| feature.since())
-            .collect();
+        let levels: Vec<_> = Feature::ALL.iter().map(|feature| feature.since()).collect();
         assert!(levels.is_sorted());
         for level in 2..=FeatureLevel::NEWEST.0 {
             assert!(levels.contains(&FeatureLevel(level)), "{level}");

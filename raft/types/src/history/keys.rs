@@ -6,13 +6,11 @@ use super::records::{
     DroppedDocuments, HistoryRecord, RemovalRecord, RemovedVersion, SnapshotRecord, TimeMark,
 };
 use crate::ids::{BucketId, VersionId};
-use crate::keys::row::{Row, row};
-use crate::keys::table::Table;
-use crate::keys::{KeyError, KeyPart, KeyRange, KeyReader, TableKey, VersionKey};
+use crate::keys::{KeyError, KeyPart, KeyRange, KeyReader, RowKey, Table, VersionKey, row_key};
 use crate::names::{ObjectKey, SnapshotName};
 use crate::time::MillisUtc;
 
-row! {
+row_key! {
     /// The history of a bucket.
     HistoryKey in History {
         /// The bucket.
@@ -25,7 +23,7 @@ impl HistoryKey {
     pub const DEFAULT: Self = Self { bucket: BucketId(0) };
 }
 
-row! {
+row_key! {
     /// A removed version, in the order of removal.
     RemovalKey in Removals {
         /// The bucket.
@@ -49,7 +47,7 @@ impl RemovalKey {
     }
 }
 
-row! {
+row_key! {
     /// A second in which a bucket changed.
     TimeMarkKey in TimeMarks {
         /// The bucket.
@@ -70,7 +68,7 @@ impl TimeMarkKey {
     }
 }
 
-row! {
+row_key! {
     /// A snapshot of a bucket.
     SnapshotKey in Snapshots {
         /// The bucket.
@@ -80,7 +78,7 @@ row! {
     } holds SnapshotRecord
 }
 
-row! {
+row_key! {
     /// A live or restorable bucket that was deleted, undeleted or recovered at feature level 8 or later.
     DroppedDocumentsKey in DroppedDocuments {
         /// The bucket.
@@ -116,31 +114,20 @@ impl RemovedVersionKey {
     }
 
     fn like(versions: &KeyRange) -> KeyRange {
-        KeyRange::of_prefix([&[Self::table().number()], &versions.lower[1..]].concat())
+        KeyRange::of_prefix([&[Self::TABLE.number()], &versions.lower[1..]].concat())
     }
 }
 
-impl Row for RemovedVersionKey {
+impl RowKey for RemovedVersionKey {
+    const TABLE: Table = Table::RemovedVersions;
+
     type Record = RemovedVersion;
 
-    fn table() -> Table {
-        Table::RemovedVersions
+    fn write_components(&self, out: &mut Vec<u8>) {
+        self.0.write_components(out);
     }
 
-    fn encode_key(&self) -> Bytes {
-        let mut out = Vec::with_capacity(96);
-        Self::table().write(&mut out);
-        self.0.write_components(&mut out);
-        out.into()
-    }
-
-    fn decode_key(key: &[u8]) -> Result<Self, KeyError> {
-        let mut reader = KeyReader::new(key);
-        if reader.byte()? != Self::table().number() {
-            return Err(KeyError::Table);
-        }
-        let decoded = VersionKey::read_components(&mut reader)?;
-        reader.end()?;
-        Ok(Self(decoded))
+    fn read_components(reader: &mut KeyReader<'_>) -> Result<Self, KeyError> {
+        VersionKey::read_components(reader).map(Self)
     }
 }

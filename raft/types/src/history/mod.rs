@@ -1,4 +1,4 @@
-//! The rows and commands of bucket history and snapshots. They need [`Feature::History`](crate::current::Feature::History).
+//! The rows and commands of bucket history and snapshots. They need [`Feature::History`](crate::Feature::History).
 //!
 //! A *position* is the first version id that a command can assign. The bucket at a position has the effects of all
 //! earlier commands.

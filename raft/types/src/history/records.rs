@@ -5,8 +5,7 @@ use bytes::Bytes;
 use crate::codec::{choice, record};
 use crate::ids::VersionId;
 use crate::names::ObjectKey;
-use crate::records::document_kind::DocumentKind;
-use crate::records::{BucketRecord, VersionEntry};
+use crate::records::{BucketRecord, DocumentKind, VersionEntry};
 use crate::time::MillisUtc;
 
 record! {

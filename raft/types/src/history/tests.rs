@@ -5,8 +5,9 @@ use std::fmt::Debug;
 use bytes::Bytes;
 
 use super::*;
-use crate::current::{Command, DocumentKind, Row};
-use crate::{BucketId, MillisUtc, Record, VersionId};
+use crate::keys::RowKey;
+use crate::records::DocumentKind;
+use crate::{BucketId, Command, MillisUtc, Record, VersionId};
 
 const SCHEDULE: Schedule = Schedule {
     hourly: 1,
@@ -28,9 +29,9 @@ fn assert_record<R: Record + Debug + PartialEq>(record: &R, encoded: &str) {
     assert_eq!(R::decode(record.encode()).unwrap(), *record);
 }
 
-fn assert_key<K: Row + Debug + PartialEq>(key: &K, encoded: &str) {
-    assert_eq!(hex::encode(key.encode_key()), expand(encoded));
-    assert_eq!(K::decode_key(&key.encode_key()).unwrap(), *key);
+fn assert_key<K: RowKey + Debug + PartialEq>(key: &K, encoded: &str) {
+    assert_eq!(hex::encode(key.to_bytes()), expand(encoded));
+    assert_eq!(K::parse(&key.to_bytes()).unwrap(), *key);
 }
 
 #[test]

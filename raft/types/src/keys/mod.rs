@@ -77,65 +77,27 @@
 mod object;
 pub(crate) mod public_id;
 pub(crate) mod replication;
-pub(crate) mod row;
+mod row;
 mod rows;
-pub(crate) mod table;
+mod table;
 
 pub use object::{CurrentKey, NullVersionKey, UploadKey, VersionKey};
+pub use row::RowKey;
+pub(crate) use row::row_key;
 pub use rows::{
     BackendCountersKey, BackendKey, BackendNameKey, BackupsKey, BlobKey, BucketCountersKey,
     BucketDocumentsKey, BucketKey, BucketNameKey, ClockKey, CompletionDueKey, CompletionKey, CountersKey,
     EpochKey, EventQueueKey, EventsKey, FindingKey, FormerNameKey, GarbageKey, GrantKey, IdentityKey,
     IncarnationKey, IncidentKey, JobKey, KeyVersionKey, KeyringKey, LockClockKey, LogoutKey, ManifestKey,
-    MasterKeysKey, NativeKey, NodeKey, NodeNameKey, OriginKey, OutcomeKey, PartKey, PrincipalKey, RebuildKey,
-    RelabelKey, ReleaseKey, ReservationKey, RevisionKey, SessionKey, SettingsKey, SkippedKey, TokenKey,
-    TransferKey, UsageKey, WorkKey, WrapKey,
+    MasterKeysKey, NativeKey, NodeKey, NodeNameKey, OriginKey, OutcomeKey, PartKey, PersonKey, PrincipalKey,
+    RebuildKey, RelabelKey, ReleaseKey, ReservationKey, RevisionKey, SessionKey, SettingsKey, SkippedKey,
+    TokenKey, TransferKey, UsageKey, WorkKey, WrapKey,
 };
+pub use table::Table;
 
-pub use crate::compat::Table;
 pub use crate::key_part::{KeyError, KeyPart, KeyReader};
 
 use bytes::Bytes;
-
-use crate::codec::Record;
-
-/// The key of a row of one table.
-pub trait TableKey: Sized {
-    /// The table that the row stands in.
-    const TABLE: Table;
-
-    /// Appends the components, without the table.
-    fn write_components(&self, out: &mut Vec<u8>);
-
-    /// Reads the components back; the caller checks that nothing follows.
-    fn read_components(reader: &mut KeyReader<'_>) -> Result<Self, KeyError>;
-
-    /// The whole key.
-    fn to_bytes(&self) -> Bytes {
-        // The longest fixed layout is 41 bytes; object keys are mostly shorter than this too.
-        let mut out = Vec::with_capacity(96);
-        out.push(Self::TABLE.number());
-        self.write_components(&mut out);
-        Bytes::from(out)
-    }
-
-    /// Reads a whole key back.
-    fn parse(key: &[u8]) -> Result<Self, KeyError> {
-        let mut reader = KeyReader::new(key);
-        if reader.byte()? != Self::TABLE.number() {
-            return Err(KeyError::Table);
-        }
-        let parsed = Self::read_components(&mut reader)?;
-        reader.end()?;
-        Ok(parsed)
-    }
-}
-
-/// A key whose row's value is known by type.
-pub trait RowKey: TableKey {
-    /// What the row holds.
-    type Record: Record;
-}
 
 /// A half-open range of keys: `lower` belongs to it, `upper` does not.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -157,13 +119,13 @@ impl KeyRange {
     }
 
     /// All rows of a table.
-    pub fn of_table(table: impl Into<table::Table>) -> Self {
-        Self::of_prefix(vec![table.into().number()])
+    pub fn of_table(table: Table) -> Self {
+        Self::of_prefix(vec![table.number()])
     }
 
     /// All rows of a table whose first component is `first`.
-    pub fn under(table: impl Into<table::Table>, first: &impl KeyPart) -> Self {
-        let mut prefix = vec![table.into().number()];
+    pub fn under(table: Table, first: &impl KeyPart) -> Self {
+        let mut prefix = vec![table.number()];
         first.write(&mut prefix);
         Self::of_prefix(prefix)
     }

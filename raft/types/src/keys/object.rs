@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{KeyError, KeyPart, KeyRange, KeyReader, RowKey, Table, TableKey};
+use super::{KeyError, KeyPart, KeyRange, KeyReader, RowKey, Table};
 use crate::ids::{BucketId, UploadId, VersionId};
 use crate::key_part::{write_escaped, write_escaped_open};
 use crate::names::ObjectKey;
@@ -71,8 +71,10 @@ impl CurrentKey {
     }
 }
 
-impl TableKey for CurrentKey {
+impl RowKey for CurrentKey {
     const TABLE: Table = Table::Current;
+
+    type Record = ObjectRecord;
 
     fn write_components(&self, out: &mut Vec<u8>) {
         self.bucket.write(out);
@@ -85,10 +87,6 @@ impl TableKey for CurrentKey {
             key: raw_object_key(reader)?,
         })
     }
-}
-
-impl RowKey for CurrentKey {
-    type Record = ObjectRecord;
 }
 
 impl VersionKey {
@@ -107,8 +105,10 @@ impl VersionKey {
     }
 }
 
-impl TableKey for VersionKey {
+impl RowKey for VersionKey {
     const TABLE: Table = Table::Versions;
+
+    type Record = VersionEntry;
 
     fn write_components(&self, out: &mut Vec<u8>) {
         self.bucket.write(out);
@@ -125,12 +125,10 @@ impl TableKey for VersionKey {
     }
 }
 
-impl RowKey for VersionKey {
-    type Record = VersionEntry;
-}
-
-impl TableKey for NullVersionKey {
+impl RowKey for NullVersionKey {
     const TABLE: Table = Table::NullVersions;
+
+    type Record = NullVersionRecord;
 
     fn write_components(&self, out: &mut Vec<u8>) {
         self.bucket.write(out);
@@ -143,10 +141,6 @@ impl TableKey for NullVersionKey {
             key: raw_object_key(reader)?,
         })
     }
-}
-
-impl RowKey for NullVersionKey {
-    type Record = NullVersionRecord;
 }
 
 impl UploadKey {
@@ -165,8 +159,10 @@ impl UploadKey {
     }
 }
 
-impl TableKey for UploadKey {
+impl RowKey for UploadKey {
     const TABLE: Table = Table::Uploads;
+
+    type Record = UploadRecord;
 
     fn write_components(&self, out: &mut Vec<u8>) {
         self.bucket.write(out);
@@ -181,8 +177,4 @@ impl TableKey for UploadKey {
             upload: UploadId::read(reader)?,
         })
     }
-}
-
-impl RowKey for UploadKey {
-    type Record = UploadRecord;
 }

@@ -1,14 +1,11 @@
 //! The version ids that users see in a paired bucket.
 
-use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use crate::codec::record;
 use crate::ids::{BucketId, VersionId};
 use crate::keys::replication::Origin;
-use crate::keys::row::{Row, row};
-use crate::keys::table::Table;
-use crate::keys::{KeyError, KeyPart, KeyRange, KeyReader};
+use crate::keys::{KeyPart, KeyRange, Table, row_key};
 
 /// A bit of [`VersionId::position`] that no log entry is long enough to use.
 const HASHED: u32 = 1 << 30;
@@ -41,7 +38,7 @@ impl Origin {
     }
 }
 
-row! {
+row_key! {
     /// A live or removed version whose public id is not its position.
     PublicIdKey in PublicIds {
         /// The bucket.
@@ -51,7 +48,7 @@ row! {
     } holds PublicId
 }
 
-row! {
+row_key! {
     /// The same version by its public id.
     PublicIndexKey in PublicIndex {
         /// The bucket.

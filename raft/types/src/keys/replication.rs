@@ -1,17 +1,13 @@
 //! The rows of replication. Those of a version are deleted with the version, and the others with the bucket.
 
-use bytes::Bytes;
-
 use crate::codec::{numbered, record};
 use crate::digest::Digest;
 use crate::ids::{BucketId, ClusterId, Incarnation, VersionId};
-use crate::keys::row::{Row, row};
-use crate::keys::table::Table;
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::keys::{KeyError, KeyPart, KeyReader, row_key};
 use crate::names::{ObjectKey, PrincipalName};
 use crate::time::MillisUtc;
 
-row! {
+row_key! {
     /// A bucket that has, or once had, a replication rule or a role.
     SiteKey in Sites {
         /// The bucket.
@@ -142,7 +138,7 @@ impl Revisions {
     }
 }
 
-row! {
+row_key! {
     /// A version or delete marker that replication has seen.
     TrackedKey in Tracked {
         /// The bucket.
@@ -168,7 +164,7 @@ record! {
     }
 }
 
-row! {
+row_key! {
     /// A version that has yet to be sent, or whose attributes have. Each key's versions sort oldest first.
     ///
     /// A removal is queued under an id of its own, which no entry has. Its [`TrackedKey`] holds the removed origin.
@@ -192,7 +188,7 @@ record! {
     }
 }
 
-row! {
+row_key! {
     /// A version that came from the other cluster.
     ReceivedKey in Received {
         /// The bucket.
@@ -210,7 +206,7 @@ record! {
     }
 }
 
-row! {
+row_key! {
     /// The last report that a standby has received.
     ReportKey in SiteReports {
         /// The bucket.

@@ -1,48 +1,47 @@
-//! The key trait that covers all tables, and the keys that the released trait cannot describe.
+//! The trait of all keys, and the macro that declares most of them.
 
 use bytes::Bytes;
 
-use super::table::Table;
-use super::{KeyError, KeyPart, KeyReader, RowKey};
-use crate::PrincipalName;
-use crate::Record;
-use crate::ids::SessionId;
-use crate::outcome::Outcome;
-use crate::records::{PersonRecord, RevisionRecord};
+use super::{KeyError, KeyReader, Table};
+use crate::codec::Record;
 
-/// The key of a row in any table. Every [`RowKey`] is one.
-pub trait Row: Sized {
-    /// The row's value.
+/// The key of a row of one table.
+pub trait RowKey: Sized {
+    /// The table that the row stands in.
+    const TABLE: Table;
+
+    /// The value of the row.
     type Record: Record;
 
-    /// The table of the row.
-    fn table() -> Table;
+    /// Appends the components, without the table.
+    fn write_components(&self, out: &mut Vec<u8>);
+
+    /// Reads the components back; the caller checks that nothing follows.
+    fn read_components(reader: &mut KeyReader<'_>) -> Result<Self, KeyError>;
 
     /// The whole key.
-    fn encode_key(&self) -> Bytes;
+    fn to_bytes(&self) -> Bytes {
+        // The longest fixed layout is 41 bytes; object keys are mostly shorter than this too.
+        let mut out = Vec::with_capacity(96);
+        out.push(Self::TABLE.number());
+        self.write_components(&mut out);
+        Bytes::from(out)
+    }
 
     /// Reads a whole key back.
-    fn decode_key(key: &[u8]) -> Result<Self, KeyError>;
-}
-
-impl<K: RowKey> Row for K {
-    type Record = K::Record;
-
-    fn table() -> Table {
-        K::TABLE.into()
-    }
-
-    fn encode_key(&self) -> Bytes {
-        self.to_bytes()
-    }
-
-    fn decode_key(key: &[u8]) -> Result<Self, KeyError> {
-        Self::parse(key)
+    fn parse(key: &[u8]) -> Result<Self, KeyError> {
+        let mut reader = KeyReader::new(key);
+        if reader.byte()? != Self::TABLE.number() {
+            return Err(KeyError::Table);
+        }
+        let parsed = Self::read_components(&mut reader)?;
+        reader.end()?;
+        Ok(parsed)
     }
 }
 
-/// Declares a key as `Name in Table { components } holds Record`. A key's layout never changes, so it is exhaustive.
-macro_rules! row {
+/// Declares a key as `Name in Table { components } holds Record`.
+macro_rules! row_key {
     (
         $(#[$meta:meta])*
         $name:ident in $table:ident { $( $(#[$part_meta:meta])* $part:ident: $type:ty, )* } holds $record:ty
@@ -51,58 +50,23 @@ macro_rules! row {
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub struct $name { $( $(#[$part_meta])* pub $part: $type, )* }
 
-        impl Row for $name {
+        #[allow(unused_variables, reason = "a table of one row has no components")]
+        impl $crate::keys::RowKey for $name {
+            const TABLE: $crate::keys::Table = $crate::keys::Table::$table;
+
             type Record = $record;
 
-            fn table() -> Table {
-                Table::$table
+            fn write_components(&self, out: &mut Vec<u8>) {
+                $( $crate::keys::KeyPart::write(&self.$part, out); )*
             }
 
-            fn encode_key(&self) -> Bytes {
-                let mut out = Vec::with_capacity(1 + size_of::<Self>());
-                Table::$table.write(&mut out);
-                $( self.$part.write(&mut out); )*
-                out.into()
-            }
-
-            fn decode_key(key: &[u8]) -> Result<Self, KeyError> {
-                let mut reader = KeyReader::new(key);
-                if reader.byte()? != Table::$table.number() {
-                    return Err(KeyError::Table);
-                }
-                let decoded = Self { $( $part: KeyPart::read(&mut reader)?, )* };
-                reader.end()?;
-                Ok(decoded)
+            fn read_components(
+                reader: &mut $crate::keys::KeyReader<'_>,
+            ) -> Result<Self, $crate::keys::KeyError> {
+                Ok(Self { $( $part: $crate::keys::KeyPart::read(reader)?, )* })
             }
         }
     };
 }
 
-pub(crate) use row;
-
-row! {
-    /// The outcome of a command whose sequence number is not settled.
-    OutcomeKey in Outcomes {
-        /// The session.
-        session: SessionId,
-        /// The sequence number.
-        seq: u64,
-    } holds Outcome
-}
-
-row! {
-    /// The last entry that changed a small table.
-    RevisionKey in Revisions {
-        /// The table.
-        table: Table,
-    } holds RevisionRecord
-}
-
-row! {
-    /// A person who has signed on.
-    PersonKey in People {
-        /// The user name, which is derived from the issuer and the subject.
-        name: PrincipalName,
-    }
-    holds PersonRecord
-}
+pub(crate) use row_key;

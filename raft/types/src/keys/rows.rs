@@ -1,7 +1,7 @@
 //! Keys whose components all have their natural encoding.
 
-use super::{KeyError, KeyPart, KeyReader, RowKey, Table, TableKey};
-use crate::compat::Outcome;
+use super::{KeyError, KeyReader, RowKey, Table, row_key};
+use crate::Outcome;
 use crate::ids::{
     Attempt, BackendId, BlobId, BucketId, EpochId, IncarnationCounter, KeyVersion, NodeId, PartNumber, RowId,
     SessionId, TokenId, TransferId, UploadId,
@@ -13,38 +13,11 @@ use crate::records::{
     CompletionRecord, CountersRecord, EpochRecord, EventQueueRecord, EventsRecord, FindingRecord,
     FormerNameRecord, GarbageRecord, GrantRecord, Identity, IncarnationRecord, IncidentRecord, JobRecord,
     KeyRecord, KeyringRecord, LockClockRecord, LogoutRecord, ManifestRecord, MasterKeysRecord, NameKind,
-    NodeNameRecord, NodeRecord, OriginRecord, PartRecord, RebuildRecord, RelabelRecord, ReleaseRecord,
-    ReservationRecord, RevisionRecord, SessionRecord, SettingsRecord, SkippedRecord, TokenRecord,
-    TransferRecord, UsageRecord, UserRecord, WorkKind, WorkRecord, WrapRecord,
+    NativeRecord, NodeNameRecord, NodeRecord, OriginRecord, PartRecord, PersonRecord, RebuildRecord,
+    RelabelRecord, ReleaseRecord, ReservationRecord, RevisionRecord, SessionRecord, SettingsRecord,
+    SkippedRecord, TokenRecord, TransferRecord, UsageRecord, UserRecord, WorkKind, WorkRecord, WrapRecord,
 };
 use crate::time::MillisUtc;
-
-/// Declares the key of a table: `Name in Table { components }`, and what its rows hold.
-macro_rules! row_key {
-    (
-        $(#[$meta:meta])*
-        $name:ident in $table:ident { $( $(#[$part_meta:meta])* $part:ident: $type:ty, )* }
-        $(holds $record:ty)?
-    ) => {
-        $(#[$meta])*
-        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $name { $( $(#[$part_meta])* pub $part: $type, )* }
-
-        impl TableKey for $name {
-            const TABLE: Table = Table::$table;
-
-            fn write_components(&self, out: &mut Vec<u8>) {
-                $( self.$part.write(out); )*
-            }
-
-            fn read_components(reader: &mut KeyReader<'_>) -> Result<Self, KeyError> {
-                Ok($name { $( $part: <$type as KeyPart>::read(reader)?, )* })
-            }
-        }
-
-        $( impl RowKey for $name { type Record = $record; } )?
-    };
-}
 
 /// Declares the key of a singleton.
 macro_rules! singleton_key {
@@ -53,8 +26,10 @@ macro_rules! singleton_key {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub struct $name;
 
-        impl TableKey for $name {
+        impl RowKey for $name {
             const TABLE: Table = Table::$table;
+
+            type Record = $record;
 
             #[allow(unused_variables, reason = "a table of one row has no components")]
             fn write_components(&self, out: &mut Vec<u8>) {
@@ -71,10 +46,6 @@ macro_rules! singleton_key {
                 )?
                 Ok($name)
             }
-        }
-
-        impl RowKey for $name {
-            type Record = $record;
         }
     };
 }
@@ -294,6 +265,7 @@ row_key! {
         /// Its key there.
         key: String,
     }
+    holds NativeRecord
 }
 row_key! {
     /// A session.
@@ -376,6 +348,14 @@ row_key! {
         name: NodeName,
     }
     holds NodeNameRecord
+}
+row_key! {
+    /// A person who has signed on.
+    PersonKey in People {
+        /// The user name, which is derived from the issuer and the subject.
+        name: PrincipalName,
+    }
+    holds PersonRecord
 }
 row_key! {
     /// A user.

@@ -1,8 +1,7 @@
 use super::{KeyError, KeyPart, KeyReader};
-use crate::codec::extensible;
+use crate::codec::numbered;
 
-extensible! {
-    numbered;
+numbered! {
     /// A table. Its number is the first byte of the keys of its rows and never changes its meaning.
     pub enum Table {
         /// Singletons: identity, clock, counters, keyring.
@@ -97,8 +96,6 @@ extensible! {
         0x60 => FormerNames,
         /// Manifests whose parts wait for a change of storage class.
         0x61 => Relabels,
-    }
-    added {
         /// People who have signed on.
         0x62 => People,
         /// The history window, snapshot schedule and history totals of each bucket.

@@ -34,7 +34,7 @@ fn version() -> impl Strategy<Value = VersionId> {
 }
 
 /// A key reads back, and two keys sort as what they stand for.
-fn check<K: TableKey + PartialEq + Debug, O: Ord>(
+fn check<K: RowKey + PartialEq + Debug, O: Ord>(
     a: &K,
     b: &K,
     order: impl Fn(&K) -> O,
@@ -254,7 +254,7 @@ proptest! {
 
     #[test]
     fn any_bytes_are_a_key_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..48)) {
-        fn reads_back<K: TableKey>(bytes: &[u8]) -> bool {
+        fn reads_back<K: RowKey>(bytes: &[u8]) -> bool {
             K::parse(bytes).map_or(true, |key| key.to_bytes() == bytes)
         }
         let with = |table: Table| [&[table.number()][..], &bytes].concat();

@@ -1,18 +1,13 @@
 //! The catalog of a site pair: the users, groups, policies and bucket settings that follow the primary.
 
-use bytes::Bytes;
-
 use crate::codec::{choice, record};
-use crate::keys::row::{Row, row};
-use crate::keys::table::Table;
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::keys::row_key;
 use crate::names::KeyName;
-use crate::records::document_kind::DocumentKind;
-use crate::records::{BucketLock, FormerNameRecord, UserRecord, Versioning};
+use crate::records::{BucketLock, DocumentKind, FormerNameRecord, UserRecord, Versioning};
 use crate::teams::EntityRecord;
 use crate::{BucketId, BucketName, Digest, PrincipalName};
 
-row! {
+row_key! {
     /// An entry that was sent or received. The row outlives the entry, which tells a deletion from an absence.
     MirroredKey in Mirrored {
         /// `KIND/NAME`.

@@ -1,5 +1,5 @@
 //! Site pairs: two clusters that share their users and buckets. They need
-//! [`Feature::SitePairs`](crate::current::Feature::SitePairs).
+//! [`Feature::SitePairs`](crate::Feature::SitePairs).
 
 pub mod catalog;
 pub mod completeness;
@@ -8,18 +8,14 @@ pub mod peer;
 pub mod removals;
 pub mod terms;
 
-use bytes::Bytes;
-
 use crate::codec::{choice, numbered, record};
-use crate::keys::row::{Row, row};
-use crate::keys::table::Table;
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::keys::row_key;
 use crate::records::AccessKeyRecord;
 use crate::{BucketId, ClusterId, MillisUtc};
 
 pub use crate::keys::replication::SITE_USER;
 
-row! {
+row_key! {
     /// This cluster's side of its pair.
     PairKey in Pair {} holds PairRecord
 }

@@ -1,19 +1,15 @@
 //! The permanent deletions that a site pair passes on.
 
-use bytes::Bytes;
-
 use crate::codec::record;
 use crate::history::Point;
 use crate::keys::replication::Origin;
-use crate::keys::row::{Row, row};
-use crate::keys::table::Table;
-use crate::keys::{KeyError, KeyPart, KeyReader};
+use crate::keys::row_key;
 use crate::{BucketId, BucketName, MillisUtc, ObjectKey, VersionId};
 
 /// Removals or edits of one command.
 pub const MAX_REMOVALS: usize = 64;
 
-row! {
+row_key! {
     /// A removal that has yet to be sent. The row outlives its bucket.
     UnsentRemovalKey in UnsentRemovals {
         /// The bucket.

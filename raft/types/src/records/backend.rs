@@ -27,6 +27,11 @@ impl BackendState {
 }
 
 record! {
+    /// The value type of the unused table `native`, which has no rows.
+    pub struct NativeRecord {}
+}
+
+record! {
     /// A storage backend.
     pub struct BackendRecord {
         /// Its label, unique among those that are not removed.

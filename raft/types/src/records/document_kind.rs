@@ -21,7 +21,7 @@ numbered! {
         6 => Ownership,
         /// The bucket's ACL.
         7 => Acl,
-        /// The options of its encryption rule. Needs [`Feature::EncryptionRules`](crate::current::Feature::EncryptionRules).
+        /// The options of its encryption rule. Needs [`Feature::EncryptionRules`](crate::Feature::EncryptionRules).
         8 => Encryption,
         /// Notification rules.
         9 => Notification,
@@ -52,7 +52,7 @@ numbered! {
         6 => Ownership,
         /// The bucket's ACL.
         7 => Acl,
-        /// The options of its encryption rule. Needs [`Feature::EncryptionRules`](crate::current::Feature::EncryptionRules).
+        /// The options of its encryption rule. Needs [`Feature::EncryptionRules`](crate::Feature::EncryptionRules).
         8 => Encryption,
     }
 }

@@ -6,7 +6,7 @@ mod blob;
 mod bucket;
 mod class;
 mod cluster;
-pub(crate) mod document_kind;
+mod document_kind;
 mod encryption;
 mod event;
 mod incident;
@@ -28,7 +28,9 @@ pub use attributes::{
     AclGrant, AclPermission, BucketDocument, BucketDocumentsRecord, BucketLock, CustomerKeyCheck,
     DefaultRetention, Grantee, LockClockRecord, ObjectAttributes, Retention, RetentionMode,
 };
-pub use backend::{BackendCounters, BackendNameRecord, BackendRecord, BackendState, Drain, DrainGoal};
+pub use backend::{
+    BackendCounters, BackendNameRecord, BackendRecord, BackendState, Drain, DrainGoal, NativeRecord,
+};
 pub use blob::{
     BlobContent, BlobRecord, Compression, Frame, ManifestRecord, Replica, ReplicaState, Sealing, Suite,
     WrapRecord,
@@ -38,7 +40,7 @@ pub use class::{ClassCount, ClassSet, RelabelRecord, StorageClass};
 pub use cluster::{
     BackupMark, BackupsRecord, ClockRecord, CountersRecord, Identity, IncarnationRecord, RevisionRecord,
 };
-pub use document_kind::BucketDocumentKind;
+pub use document_kind::{BucketDocumentKind, DocumentKind};
 pub use encryption::{KeyRecord, KeyState, KeyringRecord, MasterKeyRecord, MasterKeysRecord};
 pub use event::{Event, EventCursor, EventKind, EventQueueRecord, EventsRecord};
 pub use incident::{IncidentKind, IncidentRecord};

@@ -55,7 +55,7 @@ impl TransferSpec {
         }
     }
 
-    /// Whether it uses an option of [`Feature::LiveTransfers`](crate::current::Feature::LiveTransfers).
+    /// Whether it uses an option of [`Feature::LiveTransfers`](crate::Feature::LiveTransfers).
     pub fn needs_level_6(&self) -> bool {
         self.is_repeated()
             || self.deletes

@@ -1,5 +1,5 @@
 //! Bucket replication: its rows, its command, and the messages between two clusters. They need
-//! [`Feature::Targets`](crate::current::Feature::Targets).
+//! [`Feature::Targets`](crate::Feature::Targets).
 //!
 //! Positions are local to a cluster. Across clusters, a version is identified by its [`Origin`]. A standby stores
 //! each origin once, in order of [`Rank`], so the result does not depend on when or how often a request arrives.

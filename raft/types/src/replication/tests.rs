@@ -1,8 +1,8 @@
 //! Pinned encodings. `C` and `V` stand for the bytes of the sample cluster and version.
 
 use super::*;
-use crate::current::{Command, Row};
-use crate::{BucketId, ClusterId, MillisUtc, Record, VersionId};
+use crate::keys::RowKey;
+use crate::{BucketId, ClusterId, Command, MillisUtc, Record, VersionId};
 
 fn assert_encoded(bytes: &[u8], expected: &str) {
     let expected = expected
@@ -41,11 +41,11 @@ fn encoding_is_stable() {
         "a20f06 0801 1202 0a00",
     );
     assert_encoded(
-        &PendingKey { bucket, version }.encode_key(),
+        &PendingKey { bucket, version }.to_bytes(),
         "82 0000000000000001 V",
     );
     assert_encoded(
-        &ReceivedKey { bucket, origin }.encode_key(),
+        &ReceivedKey { bucket, origin }.to_bytes(),
         "83 0000000000000001 0000000000000002 C V",
     );
 }

@@ -2,8 +2,8 @@
 //!
 //! Logs are replayed, so a released rule changes only behind a feature level.
 
-use crate::keys::table::Table;
-use crate::records::document_kind::DocumentKind;
+use crate::keys::Table;
+use crate::records::DocumentKind;
 
 /// What happens to a bucket's rows in one table. A bucket without history expires with its deletion.
 ///

@@ -6,10 +6,9 @@
 
 use bytes::Bytes;
 
-use crate::commands::command::Command;
 use crate::commands::{ControlJob, JobChange, MoveCursor};
 use crate::keys::JobKey;
-use crate::{BackendId, BucketId, Incarnation};
+use crate::{BackendId, BucketId, Command, Incarnation};
 
 /// A row of `jobs`. Its value is the row's cursor: a protobuf message, unless another encoding is named here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Which tables and document kinds follow the primary of a site pair.
 
-use crate::keys::table::Table;
-use crate::records::document_kind::DocumentKind;
+use crate::keys::Table;
+use crate::records::DocumentKind;
 
 /// How a table reaches the standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

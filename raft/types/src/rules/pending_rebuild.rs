@@ -1,7 +1,6 @@
 //! Which commands a rebuilt cluster applies before its operator has accepted the rebuild.
 
-use crate::commands::command::Command;
-use crate::feature_level::feature::Feature;
+use crate::{Command, Feature};
 
 /// What happens to a command while a rebuild is pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 //!
 //! The restore rules also apply to `holdfast recover`, and to the backup that a rebuild starts from.
 
-use crate::keys::table::Table;
-use crate::records::document_kind::DocumentKind;
+use crate::keys::Table;
+use crate::records::DocumentKind;
 
 /// What a restore does with a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

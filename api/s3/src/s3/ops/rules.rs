@@ -1,7 +1,7 @@
 //! The notification, replication and website configurations of a bucket. The gateway validates them.
 
 use http::{Method, StatusCode};
-use raft_types::current::DocumentKind;
+use raft_types::records::DocumentKind;
 
 use super::Call;
 use crate::documents::Permission;

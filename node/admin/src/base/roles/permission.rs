@@ -7,7 +7,7 @@ use node_common::audit;
 use node_storage::rows;
 use raft::View;
 use raft_machine::{queries, secrets};
-use raft_types::current::Feature;
+use raft_types::Feature;
 use raft_types::secrets::Credential;
 
 use crate::base::administrator::Administrator;

@@ -14,7 +14,7 @@ use api_s3::s3::sts::{IamError, IamService};
 use futures_util::future::BoxFuture;
 use http::StatusCode;
 use node_identity::grants::key_expiry;
-use raft_types::current::Feature;
+use raft_types::Feature;
 use serde_json::Value;
 use tonic::{Code, Status};
 

@@ -9,9 +9,8 @@ use node_storage::objects::{MAX_BUCKETS, copied_lock};
 use raft::View;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{BucketTarget, ConfigureBucket, CreateBucket, Edit, SetVersioning};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{BucketDocument, BucketDocumentKind, BucketLock, Versioning};
-use raft_types::{BucketId, BucketName, PrincipalName};
+use raft_types::{BucketId, BucketName, Command, Outcome, PrincipalName, Rejection};
 
 use super::bucket_policy::{BucketPolicy, PolicyReview};
 use super::source::SourceBucket;

@@ -9,9 +9,8 @@ use node_cluster::warnings;
 use node_common::audit;
 use node_common::human::bytes;
 use node_config::ClusterSettings;
-use raft_types::BackendName;
-use raft_types::current::Feature;
 use raft_types::records::{BackendState, StorageClass};
+use raft_types::{BackendName, Feature};
 use serde_json::{Value as Json, json};
 
 use super::listed;

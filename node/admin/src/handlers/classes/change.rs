@@ -4,9 +4,8 @@ use api_admin::proto::{ClassChange, MovePreview};
 use node_cluster::settings::{provider_only, storage_policy};
 use node_config::ClusterSettings;
 use node_storage::replicas::StoragePolicy;
-use raft_types::BackendName;
-use raft_types::current::Feature;
 use raft_types::records::{SettingsRecord, StorageClass};
+use raft_types::{BackendName, Feature};
 use serde_json::{Map, Value as Json, json};
 
 use crate::base::error::Error;

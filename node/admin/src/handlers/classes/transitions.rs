@@ -13,12 +13,11 @@ use raft::{Clock, SystemClock, View};
 use raft_machine::Fault;
 use raft_machine::queries::{self, Lookup};
 use raft_time::Age as _;
-use raft_types::current::Feature;
 use raft_types::limits::BLOB_SIZE;
 use raft_types::records::{
     BlobRecord, BucketRecord, ClassCount, ClassSet, Content, ManifestRecord, ObjectRecord, StorageClass,
 };
-use raft_types::{BlobId, BucketId, BucketName, UploadId};
+use raft_types::{BlobId, BucketId, BucketName, Feature, UploadId};
 
 use super::simulation::{MAX_BLOBS, MAX_TIME, Simulation};
 use crate::base::error::Error;

@@ -11,9 +11,8 @@ use node_storage::jobs::{BackgroundTask, JobId, LocalNodeStatus, StepError, next
 use raft::{Clock, SystemClock};
 use raft_machine::queries;
 use raft_types::commands::{ControlJob, JobChange, RetireNode};
-use raft_types::current::Command;
 use raft_types::records::{BackendRecord, BackendState};
-use raft_types::{BackendId, BackendName, NodeId, NodeName};
+use raft_types::{BackendId, BackendName, Command, NodeId, NodeName};
 
 use crate::base::administrator::Administrator;
 use crate::base::error::Error;

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use node_storage::jobs::{BackgroundTask, StepError, next_tick};
 use raft_machine::queries;
-use raft_types::NodeId;
 use raft_types::commands::RetireNode;
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{SealCause, VoteWish};
+use raft_types::{Command, NodeId, Outcome};
 use tokio::time::Instant;
 
 use crate::base::administrator::Administrator;

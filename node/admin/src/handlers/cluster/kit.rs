@@ -14,9 +14,9 @@ use node_config::tls::shut_out::without_replaced;
 use node_crypto::Purpose;
 use node_server::lifecycle::AssembleError;
 use raft_machine::{job_rows, queries, secrets};
-use raft_types::current::{Feature, Outcome};
 use raft_types::rules::JobRow;
 use raft_types::secrets::{ChangeSecrets, Phase, Step};
+use raft_types::{Feature, Outcome};
 
 use super::failed;
 use crate::base::error::Error;

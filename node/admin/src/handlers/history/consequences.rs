@@ -7,9 +7,9 @@ use api_s3::documents::{Policy, PublicAccessBlock};
 use node_storage::objects::{Gateway, UNRECORDED_WEBSITE_ADVICE, UsableBucket};
 use raft::View;
 use raft_machine::{history, queries};
-use raft_types::current::{DocumentKind, Feature};
+use raft_types::Feature;
 use raft_types::document::KINDS;
-use raft_types::records::{AclGrant, Versioning};
+use raft_types::records::{AclGrant, DocumentKind, Versioning};
 
 use super::reach;
 use super::shared::gateway_failed;

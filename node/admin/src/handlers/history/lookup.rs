@@ -4,9 +4,8 @@ use node_common::human::moment;
 use node_storage::objects::UsableBucket;
 use raft::{Clock, SystemClock, View};
 use raft_machine::{history, queries};
-use raft_types::current::Feature;
 use raft_types::history::{HistoryRecord, SnapshotName, SnapshotRecord};
-use raft_types::{BucketId, BucketName, MillisUtc, VersionId};
+use raft_types::{BucketId, BucketName, Feature, MillisUtc, VersionId};
 
 use super::shared::parse;
 use crate::base::error::Error;

@@ -9,9 +9,8 @@ use node_storage::objects::Gateway;
 use node_storage::objects::history::{RestorePage, RestoreScope, Step};
 use raft::View;
 use raft_machine::{history, queries};
-use raft_types::current::{Feature, Outcome};
 use raft_types::history::HistoryChange;
-use raft_types::{BucketId, BucketName, ObjectKey};
+use raft_types::{BucketId, BucketName, Feature, ObjectKey, Outcome};
 
 use super::plan::{check_name_is_free, scope, until_position};
 use super::shared::{check_name, execute, gateway_failed, key_note, loggable, parse};

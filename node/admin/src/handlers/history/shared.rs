@@ -9,10 +9,9 @@ use api_s3::port::{Caller, Credential, Error as S3Error, SecretKey};
 use node_config::OPERATOR;
 use node_identity::grants::CONSOLE_ADMIN;
 use raft::View;
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::history::HistoryChange;
 use raft_types::records::BucketRecord;
-use raft_types::{BucketId, BucketName, ObjectKey};
+use raft_types::{BucketId, BucketName, Command, ObjectKey, Outcome, Rejection};
 
 use crate::base::error::Error;
 use crate::base::service::{AdminService, invalid, no_leader};

@@ -16,7 +16,7 @@ use node_server::lifecycle::chain;
 use node_storage::keys::named::NamedKeyError;
 use raft::View;
 use raft_machine::named_keys;
-use raft_types::current::Feature;
+use raft_types::Feature;
 use raft_types::named_key::{DEFAULT_KEY, Grantee, KeyName, NamedKeyRecord, NamedKeyState};
 use tonic::{Request, Response, Status};
 

@@ -232,9 +232,8 @@ mod tests {
     use node_storage::keys::exposed_master;
     use node_storage::testing::World;
     use raft_types::commands::PutUser;
-    use raft_types::current::{Command, Outcome};
     use raft_types::records::UserRecord;
-    use raft_types::{MillisUtc, PrincipalName};
+    use raft_types::{Command, MillisUtc, Outcome, PrincipalName};
 
     use super::*;
 

@@ -11,8 +11,8 @@ use api_admin::{authenticated_admin, authenticated_caller};
 use node_cluster::replacement::{Held, dropped};
 use node_common::audit;
 use raft_machine::secrets;
-use raft_types::current::{Feature, Outcome};
 use raft_types::secrets::{ChangeSecrets, Credential, Phase, Replacement, ReplacementKind, Step};
+use raft_types::{Feature, Outcome};
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;

@@ -10,10 +10,9 @@ use node_storage::jobs::{BackgroundTask, JobId, LocalNodeStatus, StepError, next
 use node_storage::keys::Rotation;
 use node_storage::node_report::LIVE_WITHIN;
 use raft_machine::{queries, secrets};
-use raft_types::Digest;
 use raft_types::commands::{ControlJob, JobChange, RetireNode};
-use raft_types::current::Command;
 use raft_types::secrets::{ChangeSecrets, Phase, Plan, Replacement, ReplacementKind};
+use raft_types::{Command, Digest};
 
 use super::plan::includes;
 use crate::base::administrator::Administrator;

@@ -14,10 +14,9 @@ use futures_util::FutureExt;
 use node_common::audit;
 use node_storage::replication::wake_command;
 use raft_machine::{feed, queries, replication};
-use raft_types::current::Command;
 use raft_types::records::TransferPhase;
 use raft_types::replication::{ReplicationChange, SiteRecord};
-use raft_types::{BucketId, PrincipalName};
+use raft_types::{BucketId, Command, PrincipalName};
 use tonic::{Request, Response, Status};
 
 pub(crate) use self::inspect::problems;

@@ -12,11 +12,10 @@ use node_identity::grants::names;
 use raft::View;
 use raft_machine::{queries, replication};
 use raft_types::commands::SetVersioning;
-use raft_types::current::{Command, DocumentKind, Feature};
 use raft_types::document::PutDocument;
-use raft_types::records::{BucketLock, BucketRecord, Versioning};
+use raft_types::records::{BucketLock, BucketRecord, DocumentKind, Versioning};
 use raft_types::replication::{ReplicationChange, Role};
-use raft_types::{BucketId, BucketName, PrincipalName};
+use raft_types::{BucketId, BucketName, Command, Feature, PrincipalName};
 
 use super::{change, demote, inspect, record, refuse_covered};
 use crate::base::error::Error;

@@ -6,7 +6,7 @@ use node_common::audit;
 use node_common::human::moment;
 use node_storage::metadata::ClockReading;
 use raft_machine::queries;
-use raft_types::current::{Feature, Outcome, Rejection};
+use raft_types::{Feature, Outcome, Rejection};
 
 use crate::base::error::Error;
 use crate::base::service::{AdminService, require};

@@ -8,8 +8,8 @@ use node_common::findings::{Code, Finding};
 use node_storage::jobs::{AfterRecovery, HELD_AFTER_RECOVERY, JobId};
 use raft_machine::{ReadTables, RecoveryHold, queries};
 use raft_types::commands::TransferChange;
-use raft_types::current::{Outcome, Rejection};
 use raft_types::keys::TransferKey;
+use raft_types::{Outcome, Rejection};
 
 use crate::base::error::Error;
 use crate::base::service::AdminService;

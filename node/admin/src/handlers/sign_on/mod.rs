@@ -12,7 +12,7 @@ use node_cluster::settings::role_stamps;
 use node_common::audit;
 use node_config::OidcSettings;
 use raft_types::commands::RevokeRoleSessions;
-use raft_types::current::{Command, Outcome};
+use raft_types::{Command, Outcome};
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;

@@ -6,11 +6,10 @@ use futures_util::future::try_join_all;
 use node_common::human::{self, moment};
 use raft::View;
 use raft_machine::{Fault, history, job_rows, pair, queries, replication};
-use raft_types::current::{Command, Feature};
 use raft_types::pair::PairRecord;
 use raft_types::pair::completeness::{Completeness, Frontier, Frontiers};
 use raft_types::rules::JobRow;
-use raft_types::{BucketId, MillisUtc, ObjectKey, Record};
+use raft_types::{BucketId, Command, Feature, MillisUtc, ObjectKey, Record};
 
 use super::channel::decode;
 use super::control::refused;

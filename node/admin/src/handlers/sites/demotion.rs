@@ -5,7 +5,7 @@
 use futures_util::FutureExt;
 use node_storage::replication::unqueue_commands;
 use raft_machine::{pair, replication};
-use raft_types::current::Command;
+use raft_types::Command;
 use raft_types::pair::PairRecord;
 use raft_types::pair::control::{ControlRequest, Greeting};
 use raft_types::replication::ReplicationChange;

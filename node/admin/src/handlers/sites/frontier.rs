@@ -9,11 +9,10 @@ use node_storage::replication::{is_retried, last_comparison, wake_count};
 use raft::View;
 use raft_machine::{Fault, pair, queries, replication};
 use raft_time::ExponentialBackoff;
-use raft_types::current::Command;
 use raft_types::pair::completeness::{Frontier, Frontiers};
 use raft_types::pair::peer::SiteRequest;
 use raft_types::replication::{Kind, ReplicationChange};
-use raft_types::{BucketId, BucketName, MillisUtc, Record, VersionId};
+use raft_types::{BucketId, BucketName, Command, MillisUtc, Record, VersionId};
 use tokio::time::{Duration, Instant};
 
 use super::channel::Channel;

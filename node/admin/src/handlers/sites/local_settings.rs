@@ -8,10 +8,9 @@ use node_config::{ClusterSettings, NodeConfig};
 use raft::View;
 use raft_machine::{Fault, history, pair, queries};
 use raft_types::BucketId;
-use raft_types::current::DocumentKind;
 use raft_types::pair::PairState;
 use raft_types::pair::peer::{LocalSetting, LocalSettings, SiteRequest};
-use raft_types::records::BucketRecord;
+use raft_types::records::{BucketRecord, DocumentKind};
 use tokio::time::timeout;
 
 use super::control;

@@ -8,12 +8,11 @@ use node_backend::s3::Endpoint;
 use node_common::audit;
 use node_crypto::Purpose;
 use raft::{Clock, SystemClock};
-use raft_types::Record;
-use raft_types::current::Feature;
 use raft_types::history::MAX_WINDOW;
 use raft_types::pair::control::{ControlRequest, Join, SiteToken};
 use raft_types::pair::{PairRecord, PairState, SiteAddress};
 use raft_types::records::{AccessKeyRecord, UserRecord};
+use raft_types::{Feature, Record};
 
 use super::channel::Channel;
 use super::control::{self, refused};

@@ -7,12 +7,11 @@
 use node_storage::replication::is_retried;
 use raft::View;
 use raft_machine::{Fault, pair, replication};
-use raft_types::current::Command;
 use raft_types::history::Point;
 use raft_types::pair::completeness::Frontiers;
 use raft_types::pair::removals::{Removal, RemovalOrder, UnsentRemovalKey};
 use raft_types::replication::PendingRecord;
-use raft_types::{BucketId, MillisUtc, VersionId};
+use raft_types::{BucketId, Command, MillisUtc, VersionId};
 
 use super::frontier;
 

@@ -9,14 +9,13 @@ use node_common::human::counted;
 use node_storage::replication::{LIFT_HOLD, Link, wake_command};
 use raft::View;
 use raft_machine::{Fault, history, pair, queries, replication};
-use raft_types::current::{Command, DeleteResult, DocumentKind, Outcome, Rejection};
 use raft_types::pair::control::ControlRequest;
 use raft_types::pair::peer::SiteRequest;
 use raft_types::pair::removals::{MAX_REMOVALS, QueueEdit, QueueEdits, Removal, Removals, UnsentRemovalKey};
 use raft_types::pair::{PairChange, PairRecord};
-use raft_types::records::{BucketRecord, TransferPhase, TransferRecord};
+use raft_types::records::{BucketRecord, DocumentKind, TransferPhase, TransferRecord};
 use raft_types::replication::Role;
-use raft_types::{BucketId, ObjectKey, Record, VersionId};
+use raft_types::{BucketId, Command, DeleteResult, ObjectKey, Outcome, Record, Rejection, VersionId};
 
 use super::channel::Channel;
 use super::removal_order::{self, STEP};

@@ -4,13 +4,12 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use raft::View;
 use raft_machine::{Fault, job_rows, queries};
-use raft_types::current::{Command, Feature};
 use raft_types::pair::PairRecord;
 use raft_types::pair::control::ControlRequest;
 use raft_types::pair::peer::SiteRequest;
 use raft_types::pair::terms::{LeaderTerm, PrimaryTerm, TermReport, TermResponse};
 use raft_types::rules::JobRow;
-use raft_types::{MillisUtc, Record};
+use raft_types::{Command, Feature, MillisUtc, Record};
 use tokio::time::timeout;
 
 use super::channel::Channel;

@@ -26,10 +26,9 @@ use node_server::lifecycle::chain;
 pub(crate) use original::OriginalPart;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{ChangeTransfer, TransferChange};
-use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::keys::TransferKey;
 use raft_types::records::{BucketRecord, TransferRecord, TransferSpec};
-use raft_types::{BucketId, BucketName, TransferId};
+use raft_types::{BucketId, BucketName, Command, Feature, Outcome, Rejection, TransferId};
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;

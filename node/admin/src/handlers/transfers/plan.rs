@@ -5,10 +5,9 @@ use std::ops::RangeInclusive;
 use api_admin::proto::{TransferOptions, TransferRequest};
 use node_backend::plain::Location;
 use raft_machine::{ReadTables, queries};
-use raft_types::current::Feature;
 use raft_types::keys::TransferKey;
 use raft_types::records::{BucketRecord, TransferPhase, TransferRecord, TransferSpec, Versioning};
-use raft_types::{BackendName, TransferId, limits};
+use raft_types::{BackendName, Feature, TransferId, limits};
 
 use super::describe::is_following;
 use super::{bucket_named, private_tmp};

@@ -11,10 +11,9 @@ use node_config::OPERATOR;
 use node_crypto::Purpose;
 use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
-use raft_types::current::Feature;
 use raft_types::records::{AccessKeyRecord, BucketDocument, BucketDocumentKind, UserRecord};
 use raft_types::teams::{EntityKind, NamedText};
-use raft_types::{BucketId, PrincipalName};
+use raft_types::{BucketId, Feature, PrincipalName};
 
 use super::list::describe_key;
 use super::validate::{self, MAX_BUCKETS};

@@ -23,10 +23,9 @@ pub use own::Account;
 use raft::{Clock, SystemClock};
 use raft_machine::{queries, secrets};
 use raft_time::WallTime;
-use raft_types::PrincipalName;
-use raft_types::commands::{PutPerson, PutUser};
-use raft_types::current::{Batch, Command, Feature, Outcome, Rejection};
+use raft_types::commands::{Batch, PutPerson, PutUser};
 use raft_types::records::{AccessKeyRecord, FormerNameRecord, NameKind, UserRecord};
+use raft_types::{Command, Feature, Outcome, PrincipalName, Rejection};
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;

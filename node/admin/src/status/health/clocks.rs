@@ -7,7 +7,7 @@ use node_common::human::{moment, span};
 use node_storage::metadata::ClockReading;
 use raft::TOLERANCE;
 use raft_machine::{Fault, queries};
-use raft_types::current::Feature;
+use raft_types::Feature;
 
 use super::Findings;
 

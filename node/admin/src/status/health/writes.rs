@@ -4,9 +4,8 @@ use node_common::findings::Code;
 use node_common::human::counted;
 use node_storage::replicas::{BackendView, KeptReplicas, StoragePolicy};
 use raft_machine::Fault;
-use raft_types::current::Feature;
 use raft_types::records::{BackendState, StorageClass};
-use raft_types::{BackendName, BucketName};
+use raft_types::{BackendName, BucketName, Feature};
 
 use super::Findings;
 use super::kept_replicas::explain_kept;

@@ -2,8 +2,8 @@
 //! discarded that history with `holdfast heal`.
 
 use node_storage::replicas::markers::{ConflictState, DiscardedHistory, MarkerError};
+use raft_types::Command;
 use raft_types::commands::{ControlJob, JobChange};
-use raft_types::current::Command;
 
 use super::MarkerKeeper;
 use crate::backup::position::{JOB, Position};

@@ -20,8 +20,7 @@ use node_storage::replicas::{AttachedBackend, Backends};
 use parking_lot::Mutex;
 use raft_machine::{Fault, queries};
 use raft_time::ExponentialBackoff;
-use raft_types::BackendId;
-use raft_types::current::Feature;
+use raft_types::{BackendId, Feature};
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::task::JoinSet;
 

@@ -8,7 +8,7 @@ use api_s3::port::{
 };
 use node_storage::testing::{Options, World};
 use raft_machine::MemoryTables;
-use raft_types::current::Row;
+use raft_types::keys::RowKey;
 use raft_types::records::BucketLock;
 use raft_types::teams::{EntityKind, EntityRecord, NamedText};
 use raft_types::{MillisUtc, Record};
@@ -164,7 +164,7 @@ async fn world_with_groups(groups: &[(&str, &str, &str)]) -> World {
             created: MillisUtc(0),
         });
         if effect != "missing" {
-            tables.write([(EntityKind::Group.key(name).encode_key(), Some(group.encode()))]);
+            tables.write([(EntityKind::Group.key(name).to_bytes(), Some(group.encode()))]);
         }
     }
     world_with(Grants::with_users(&settings, &tables, &cluster_secret(1)).unwrap()).await

@@ -5,12 +5,11 @@ use raft_machine::secrets;
 use raft_machine::{Cursor, ReadTables, queries};
 use raft_types::BucketId;
 use raft_types::commands::{BucketTarget, ConfigureBucket, ControlJob, JobChange};
-use raft_types::current::{DocumentKind, Table};
 use raft_types::document::PutDocument;
 use raft_types::history::{CreateSnapshot, HistoryChange, Window};
-use raft_types::keys::KeyRange;
+use raft_types::keys::{KeyRange, Table};
 use raft_types::named_key::KeyName;
-use raft_types::records::{BucketDocument, BucketLock};
+use raft_types::records::{BucketDocument, BucketLock, DocumentKind};
 use raft_types::rules::recovery::{DocumentOnRestore, OnRebuild, OnRestore};
 use raft_types::secrets::{ChangeSecrets, Credential, Plan, ReplacementKind, ReportFile, Revoke};
 

@@ -30,9 +30,8 @@ use raft::CopyAbout;
 use raft_machine::invariants::violations;
 use raft_machine::queries;
 use raft_types::commands::{AcceptRebuild, EndQuarantine};
-use raft_types::current::{Command, Outcome};
 use raft_types::records::FindingKind;
-use raft_types::{BackendName, FeatureLevel};
+use raft_types::{BackendName, Command, FeatureLevel, Outcome};
 use tempfile::TempDir;
 
 use super::draft::Draft;

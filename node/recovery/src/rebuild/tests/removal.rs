@@ -1,9 +1,8 @@
 //! Removing a backend from a cluster that knows no epoch of its earlier incarnation.
 
-use raft_types::IncarnationCounter;
 use raft_types::commands::{DrainBackend, SetBackendState};
-use raft_types::current::Rejection;
 use raft_types::records::{BackendState, DrainGoal};
+use raft_types::{IncarnationCounter, Rejection};
 
 use super::*;
 

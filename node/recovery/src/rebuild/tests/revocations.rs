@@ -4,11 +4,10 @@ use node_storage::testing::{Options, World};
 use raft_machine::apply::RecoveryStep;
 use raft_machine::{named_keys, queries, teams};
 use raft_types::commands::PutUser;
-use raft_types::current::{Command, Outcome};
 use raft_types::named_key::{KeyName, NamedKeyState};
 use raft_types::records::{AccessKeyRecord, UserRecord};
 use raft_types::teams::{EntityKind, EntityRecord, PutEntity};
-use raft_types::{MillisUtc, PrincipalName};
+use raft_types::{Command, MillisUtc, Outcome, PrincipalName};
 
 use super::Site;
 use crate::rebuild::named_keys::carry_concurrent;

@@ -4,9 +4,8 @@ use bytes::Bytes;
 use node_crypto::Crc64Nvme;
 use node_crypto::shard::{STORED_BLOCK_LEN, ShardEncoder, ShardLayout};
 use node_storage::replicas::shard_layout;
-use raft_types::current::Feature;
 use raft_types::records::{Coding, ReplicaState};
-use raft_types::{Attempt, PhysicalKey};
+use raft_types::{Attempt, Feature, PhysicalKey};
 
 use super::*;
 

@@ -3,9 +3,8 @@
 use api_s3::port::Error;
 use node_backend::Operation;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
-use raft_types::IncarnationCounter;
-use raft_types::current::Rejection;
 use raft_types::records::FindingRecord;
+use raft_types::{IncarnationCounter, Rejection};
 
 use super::*;
 

@@ -9,8 +9,7 @@ use node_storage::jobs::BackupOutage;
 use node_storage::replicas::BackupSizes;
 use raft_machine::queries;
 use raft_types::commands::RewindClock;
-use raft_types::current::Command;
-use raft_types::{BackendId, MillisUtc};
+use raft_types::{BackendId, Command, MillisUtc};
 use serde_json::json;
 
 use super::audit::files_under;

@@ -4,9 +4,8 @@ use api_admin::proto::history_client::HistoryClient;
 use api_admin::proto::{RestoreObjectsRequest, RestoreProgress, RestoreRequest};
 use node_storage::objects::alias::{snapshot_alias, time_alias};
 use raft_machine::{history, queries};
-use raft_types::current::{Command, Outcome};
 use raft_types::history::{EvictHistory, ExpireHistory, HistoryChange, HistoryRecord};
-use raft_types::{BucketId, MillisUtc};
+use raft_types::{BucketId, Command, MillisUtc, Outcome};
 use serde_json::{Value, json};
 
 use super::model::{Contents, Name, Snapshots, State};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use api_s3::documents::replication::ReplicationRules;
 use raft_machine::{queries, replication};
-use raft_types::current::Command;
+use raft_types::Command;
 use raft_types::replication::{ReplicationChange, SiteRecord};
 use serde_json::{Value, json};
 

@@ -2,9 +2,8 @@
 
 use raft_machine::queries;
 use raft_types::commands::{AbandonReplicas, ConfirmDeleted};
-use raft_types::current::Command;
 use raft_types::limits::{ABANDONED_BLOBS, CONFIRM_ROWS};
-use raft_types::{BackendId, BlobId};
+use raft_types::{BackendId, BlobId, Command};
 use tokio::sync::watch;
 
 use crate::jobs::garbage::collect;

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use raft_machine::queries;
 use raft_types::commands::ActivateBackend;
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::BackendState;
-use raft_types::{BackendId, SessionId};
+use raft_types::{BackendId, Command, Outcome, Rejection, SessionId};
 
 use crate::jobs::next_tick;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};

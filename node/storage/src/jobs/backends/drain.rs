@@ -4,10 +4,9 @@
 use node_backend::identity::Verdict;
 use node_planner::{SealedEpochs, SweepTask, obstacles};
 use raft_machine::queries;
-use raft_types::BackendId;
 use raft_types::commands::{DrainBackend, SetBackendState};
-use raft_types::current::Command;
 use raft_types::records::{BackendRecord, BackendState, DrainGoal, SweepPass};
+use raft_types::{BackendId, Command};
 use tokio::sync::watch;
 
 use crate::jobs::garbage::leftovers::DeletingSweep;

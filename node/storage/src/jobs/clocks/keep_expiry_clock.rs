@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft_machine::queries;
-use raft_types::current::Feature;
+use raft_types::Feature;
 
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared, millis, next_tick};

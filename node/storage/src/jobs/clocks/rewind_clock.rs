@@ -6,9 +6,8 @@ use raft::View;
 use raft_machine::{Fault, history, job_rows, queries};
 use raft_time::spawn_blocking;
 use raft_types::commands::{JobChange, MergeTimeMarks, MoveCursor, RewindClock};
-use raft_types::current::{Command, Feature};
 use raft_types::rules::JobRow;
-use raft_types::{BucketId, Record};
+use raft_types::{BucketId, Command, Feature, Record};
 use tokio::time::Instant;
 
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};

@@ -13,9 +13,8 @@ use node_common::names;
 use raft::{RowWatch, View};
 use raft_machine::{feed, queries};
 use raft_time::ExponentialBackoff;
-use raft_types::current::{Row, Table};
 use raft_types::feed::{FeedKey, RETENTION};
-use raft_types::keys::KeyRange;
+use raft_types::keys::{KeyRange, RowKey, Table};
 use raft_types::{BucketId, BucketName};
 use tokio::task::JoinSet;
 
@@ -102,7 +101,7 @@ impl Deliver {
         let changed: BTreeSet<BucketId> = match written {
             Some(keys) => keys
                 .iter()
-                .filter_map(|key| Some(FeedKey::decode_key(key).ok()?.bucket))
+                .filter_map(|key| Some(FeedKey::parse(key).ok()?.bucket))
                 .collect(),
             None => {
                 let all = view.query(feed::buckets).await?;

@@ -17,10 +17,9 @@ use raft_machine::{Fault, history};
 use raft_time::Age as _;
 use raft_trace::Instrument;
 use raft_types::commands::ClearBucketKey;
-use raft_types::current::Command;
 use raft_types::history::RemovedVersionKey;
 use raft_types::records::{Content, ObjectRecord, VersionEntry};
-use raft_types::{BucketId, BucketName, ObjectKey};
+use raft_types::{BucketId, BucketName, Command, ObjectKey};
 use tokio::time::sleep;
 
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};

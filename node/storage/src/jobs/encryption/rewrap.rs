@@ -7,10 +7,9 @@ use std::time::{Duration, Instant};
 use node_common::chain;
 use raft_machine::{history, queries};
 use raft_time::Age as _;
-use raft_types::BlobId;
 use raft_types::commands::RewrapDataKeys;
-use raft_types::current::{Command, Feature, Outcome};
 use raft_types::limits::REWRAPPED_KEYS;
+use raft_types::{BlobId, Command, Feature, Outcome};
 
 use crate::jobs::next_tick;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};

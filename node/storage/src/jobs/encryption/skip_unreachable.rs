@@ -10,10 +10,9 @@ use std::time::{Duration, Instant};
 
 use raft_machine::queries;
 use raft_time::Age as _;
-use raft_types::SessionId;
 use raft_types::commands::ActivateKey;
-use raft_types::current::{Command, Outcome};
 use raft_types::keys::Table;
+use raft_types::{Command, Outcome, SessionId};
 
 use crate::jobs::next_tick;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};

@@ -8,7 +8,7 @@ use raft_machine::Fault;
 use raft_machine::queries::{self, UploadEntry, UploadStart, UploadsQuery};
 use raft_time::Age as _;
 use raft_types::commands::{AbortUpload, UploadTarget};
-use raft_types::current::{Command, Outcome};
+use raft_types::{Command, Outcome};
 
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, millis};

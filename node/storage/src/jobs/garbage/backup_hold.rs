@@ -13,11 +13,10 @@ use parking_lot::Mutex;
 use prost::Message;
 use raft::View;
 use raft_machine::{Fault, ReadTables, job_rows, queries};
-use raft_types::current::Command;
 use raft_types::keys::{GarbageKey, TransferKey};
 use raft_types::records::{Coding, DeathCause, GarbageRecord, Original, Tally};
 use raft_types::rules::JobRow;
-use raft_types::{BackendId, BackendName, MillisUtc};
+use raft_types::{BackendId, BackendName, Command, MillisUtc};
 
 use crate::jobs::{JobError, Pass, Shared, millis};
 use crate::replicas::StoragePolicy;

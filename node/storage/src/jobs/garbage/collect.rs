@@ -7,12 +7,11 @@ use node_common::names;
 use node_planner::{CollectPlan, Held, Horizon, Sighting, held_releases, plan_garbage, plan_release};
 use raft_machine::queries;
 use raft_types::commands::{ConfirmDeleted, ExpireCompletions, GarbageRow, Release};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::keys::GarbageKey;
 use raft_types::records::{
     BackendRecord, BackendState, BlobRecord, DeathCause, GarbageRecord, Replica, ReplicaState,
 };
-use raft_types::{BackendId, Incarnation, PhysicalKey};
+use raft_types::{BackendId, Command, Incarnation, Outcome, PhysicalKey, Rejection};
 use tokio::sync::watch;
 
 use super::deletion::delete_attempts;

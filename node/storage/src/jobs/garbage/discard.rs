@@ -1,10 +1,9 @@
 //! Discards the attempts of requests that ended without a commit.
 
 use raft::ExecuteError;
-use raft_types::BlobAttempt;
 use raft_types::commands::GiveUpAttempts;
-use raft_types::current::{Command, Outcome};
 use raft_types::limits::ATTEMPTS;
+use raft_types::{BlobAttempt, Command, Outcome};
 use tokio::sync::mpsc;
 
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};

@@ -6,8 +6,8 @@
 use node_common::human;
 use raft_machine::{Fault, feed, queries};
 use raft_types::commands::AdvanceEvents;
-use raft_types::current::{Command, Feature};
 use raft_types::feed::{FeedChange, MAX_BYTES};
+use raft_types::{Command, Feature};
 use tokio::sync::watch;
 
 use crate::jobs::{JobError, Shared};

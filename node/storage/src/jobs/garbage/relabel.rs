@@ -2,7 +2,7 @@
 
 use raft_machine::queries;
 use raft_types::commands::RelabelParts;
-use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::{Command, Outcome, Rejection};
 use tokio::sync::watch;
 
 use crate::jobs::{JobError, JobId, Shared};

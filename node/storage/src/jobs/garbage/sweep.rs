@@ -17,9 +17,8 @@ use parking_lot::Mutex;
 use raft::View;
 use raft_machine::Fault;
 use raft_types::commands::{RecordSweep, SweepMark};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::SweepPass;
-use raft_types::{BackendId, EpochId};
+use raft_types::{BackendId, Command, EpochId, Outcome, Rejection};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, watch};
 
 use super::leftovers::{DeletingSweep, LeftoverPages, Leftovers};

@@ -15,9 +15,8 @@ use std::time::{Duration, Instant};
 use node_common::audit;
 use node_common::findings::Code;
 use raft_machine::{Fault, history, queries};
-use raft_types::BucketId;
-use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::history::{HistoryChange, HistoryKey, MAX_SNAPSHOTS, Window};
+use raft_types::{BucketId, Command, Feature, Outcome, Rejection};
 
 use due::Now;
 pub use due::due_history_changes;
@@ -250,6 +249,6 @@ impl Shared {
     pub(super) fn has_used_history(&self) -> Result<bool, Fault> {
         let view = self.metadata.local();
         Ok(history::record(&view, HistoryKey::DEFAULT.bucket)?.has_own_window
-            || queries::revision(&view, raft_types::current::Table::History)? > 0)
+            || queries::revision(&view, raft_types::keys::Table::History)? > 0)
     }
 }

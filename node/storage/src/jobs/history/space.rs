@@ -8,9 +8,8 @@ use node_common::findings::Code;
 use node_common::{audit, human};
 use raft_machine::{Fault, history, queries};
 use raft_time::Age as _;
-use raft_types::current::{Command, Outcome};
 use raft_types::history::{ExpireHistory, HistoryChange};
-use raft_types::{BackendId, BlobId, BucketId};
+use raft_types::{BackendId, BlobId, BucketId, Command, Outcome};
 use tokio::sync::watch;
 
 use super::demands::ClusterDemands;

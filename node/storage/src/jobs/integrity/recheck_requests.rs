@@ -11,10 +11,9 @@ use prost::Message;
 use raft_machine::queries::EpochState;
 use raft_machine::{Fault, ReadTables, job_rows, queries};
 use raft_types::commands::{JobChange, MoveCursor};
-use raft_types::current::{Feature, Outcome};
 use raft_types::records::EpochRecord;
 use raft_types::rules::JobRow;
-use raft_types::{BackendId, BackendName, BlobId};
+use raft_types::{BackendId, BackendName, BlobId, Feature, Outcome};
 use tokio::time::{Instant, sleep};
 
 use crate::jobs::{JobError, Shared};

@@ -3,8 +3,8 @@
 use node_backend::identity::Verdict;
 use raft_machine::queries;
 use raft_types::commands::MarkSuspect;
-use raft_types::current::{Command, Outcome};
 use raft_types::records::ReplicaState;
+use raft_types::{Command, Outcome};
 use tokio::sync::mpsc;
 
 use super::recheck_requests::{Requests, request_recheck};

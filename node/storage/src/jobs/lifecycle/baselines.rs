@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use raft::RowWatch;
-use raft_types::keys::{CurrentKey, TableKey, VersionKey};
+use raft_types::keys::{CurrentKey, RowKey, VersionKey};
 use raft_types::{BucketId, ObjectKey};
 
 use super::scan::{Expired, ExpiryScan, RuleSources};

@@ -11,10 +11,9 @@ use bytes::Bytes;
 use node_common::names;
 use raft_machine::queries::{self, Lookup};
 use raft_time::Age as _;
-use raft_types::BucketName;
 use raft_types::commands::{AbortUpload, ExpireObjects, UploadTarget};
-use raft_types::current::{Command, DeleteResult, Feature, Outcome, Rejection};
 use raft_types::limits::DELETE_KEYS;
+use raft_types::{BucketName, Command, DeleteResult, Feature, Outcome, Rejection};
 
 pub(super) use baselines::Baselines;
 pub use scan::{Expired, ExpiredItem, ExpiryScan};

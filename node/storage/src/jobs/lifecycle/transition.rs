@@ -2,9 +2,9 @@
 
 use node_common::names;
 use raft_types::commands::{ExpireTarget, SetClass};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::limits::CLASS_TARGETS;
 use raft_types::records::{StorageClass, VersionName};
+use raft_types::{Command, Outcome, Rejection};
 
 use super::scan::ExpiryScan;
 use crate::jobs::{JobError, Pass, Shared};

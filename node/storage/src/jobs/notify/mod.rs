@@ -16,8 +16,8 @@ use node_common::findings::Code;
 use node_common::targets::Access;
 use node_common::{Webhook, event_type, names, selects_event};
 use raft_machine::{Fault, queries};
+use raft_types::Command;
 use raft_types::commands::AdvanceEvents;
-use raft_types::current::Command;
 use raft_types::records::EventCursor;
 use tokio::task::JoinHandle;
 

@@ -16,7 +16,7 @@ use raft::{RowWatch, View};
 use raft_machine::{Fault, queries};
 use raft_time::Age as _;
 use raft_types::BlobId;
-use raft_types::keys::{BlobKey, KeyRange, Table, TableKey};
+use raft_types::keys::{BlobKey, KeyRange, RowKey, Table};
 use raft_types::records::WorkKind;
 
 use super::scan::{REST_PER_READING, Scan};

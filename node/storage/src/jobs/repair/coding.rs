@@ -11,9 +11,8 @@ use node_crypto::shard::{ShardEncoder, ShardError};
 use raft::ExecuteError;
 use raft_types::checksum::Crc64;
 use raft_types::commands::{AddShards, NewShard};
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{BlobContent, Coding, Replica, Shard};
-use raft_types::{AttemptAddress, BackendId};
+use raft_types::{AttemptAddress, BackendId, Command, Outcome};
 
 use super::stripes::StripeReader;
 use super::transfer::{BlobTransfer, CopyError};

@@ -6,10 +6,9 @@ use node_planner::repair::{Erasure, Goals, Policies, Policy};
 use node_planner::{Availability, Candidate};
 use raft::View;
 use raft_machine::{Fault, history, queries};
-use raft_types::current::Feature;
 use raft_types::limits::BLOB_SIZE;
 use raft_types::records::{BackendRecord, BackendState, BucketRecord, StorageClass};
-use raft_types::{BackendId, BackendName, BucketId};
+use raft_types::{BackendId, BackendName, BucketId, Feature};
 
 use crate::replicas::{BackendView, Backends, StoragePolicy, spans_domains};
 

@@ -39,9 +39,8 @@ use node_planner::{Availability, RoutingStrategy};
 use raft::View;
 use raft_machine::{Fault, queries};
 use raft_time::Age as _;
-use raft_types::current::Feature;
 use raft_types::records::{BlobRecord, Counts};
-use raft_types::{BackendId, BlobId};
+use raft_types::{BackendId, BlobId, Feature};
 use tokio::sync::watch;
 use tokio::time::sleep_until;
 

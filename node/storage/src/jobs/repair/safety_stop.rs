@@ -5,8 +5,7 @@ use bytes::Bytes;
 use node_common::names;
 use node_planner::repair::{SUSPICION_WINDOW_MILLIS, Suspicions};
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::current::Feature;
-use raft_types::{BlobId, MillisUtc};
+use raft_types::{BlobId, Feature, MillisUtc};
 
 use super::suspect_files::{CLOCK_SLACK_MILLIS, SuspectFiles, files_of};
 use crate::jobs::{JobError, JobId, Pass, Shared};

@@ -6,9 +6,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use node_backend::fs::pack_of;
 use node_planner::repair::Suspicions;
 use raft_machine::{Fault, queries};
-use raft_types::current::Feature;
 use raft_types::records::{Replica, ReplicaState};
-use raft_types::{BlobId, MillisUtc};
+use raft_types::{BlobId, Feature, MillisUtc};
 
 use crate::jobs::Shared;
 

@@ -16,9 +16,8 @@ use node_planner::repair::{
 };
 use raft_machine::queries;
 use raft_types::commands::{ClearSuspect, EndShortage, RemoveReplica, RetireReplica};
-use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{BackendState, BlobRecord, Replica, ReplicaState};
-use raft_types::{AttemptAddress, BackendId, BlobId, NodeName, limits};
+use raft_types::{AttemptAddress, BackendId, BlobId, Command, Feature, NodeName, Outcome, limits};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 

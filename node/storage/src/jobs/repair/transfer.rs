@@ -7,9 +7,8 @@ use node_backend::capabilities::EvidenceSupport;
 use node_backend::{BackendKey, Body, BodyWriter, Error, ErrorKind, Operation};
 use raft::ExecuteError;
 use raft_machine::queries;
-use raft_types::current::Outcome;
 use raft_types::records::{BlobContent, Replica, Shard};
-use raft_types::{AttemptAddress, BackendId, BlobId, Incarnation, PhysicalKey};
+use raft_types::{AttemptAddress, BackendId, BlobId, Incarnation, Outcome, PhysicalKey};
 
 use super::pacer::Pacer;
 use crate::jobs::{JobError, Shared};

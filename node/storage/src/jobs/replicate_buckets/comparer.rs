@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use prost::Message;
 use raft_machine::{pair, queries, replication};
-use raft_types::current::Feature;
 use raft_types::limits::JOB_FIELD;
-use raft_types::{BucketId, ObjectKey};
+use raft_types::{BucketId, Feature, ObjectKey};
 use tokio::sync::watch;
 
 use super::JOB;

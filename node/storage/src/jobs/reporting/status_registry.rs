@@ -216,7 +216,7 @@ mod tests {
     fn failures_double_the_rest_until_a_success_or_a_request_to_run() {
         let registry = Arc::new(JobStatusRegistry::default());
         let backend = BackendId(1);
-        let error = JobError::LevelTooLow(raft_types::current::Feature::Drains);
+        let error = JobError::LevelTooLow(raft_types::Feature::Drains);
         let fail = || registry.begin(JobId::Sweep, Some(backend)).fail(&error);
         let rest = || {
             (0..100)

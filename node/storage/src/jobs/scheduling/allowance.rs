@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 use raft_machine::{Fault, ReadTables, job_rows};
-use raft_types::BackendId;
-use raft_types::current::Command;
 use raft_types::records::{Counts, Limit, Resource};
 use raft_types::rules::JobRow;
+use raft_types::{BackendId, Command};
 
 use crate::replicas::Backends;
 

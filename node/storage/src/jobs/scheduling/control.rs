@@ -6,10 +6,9 @@ use bytes::Bytes;
 use node_common::names;
 use raft_machine::{Fault, queries};
 use raft_types::commands::{JobChange, MoveCursor};
-use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::records::{BackendRecord, BlobRecord, JobRecord};
 use raft_types::rules::JobRow;
-use raft_types::{BackendId, BlobId};
+use raft_types::{BackendId, BlobId, Command, Feature, Outcome, Rejection};
 
 use crate::jobs::{JobError, Pass, Shared};
 use crate::replicas::AttachedBackend;

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 use raft_types::commands::GarbageRow;
-use raft_types::current::{Outcome, Rejection};
-use raft_types::{BackendId, RowId};
+use raft_types::{BackendId, Outcome, Rejection, RowId};
 
 /// Rows on which a command hit a broken invariant. A retry would only record another incident, so they are skipped
 /// until the next restart and left to the operator.

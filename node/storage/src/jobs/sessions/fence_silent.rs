@@ -9,9 +9,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use raft_machine::queries;
-use raft_types::SessionId;
 use raft_types::commands::SealSession;
-use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::{Command, Outcome, Rejection, SessionId};
 
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError};

@@ -11,11 +11,10 @@ use node_common::{Budget, BudgetSettings};
 use prost::Message;
 use raft::View;
 use raft_machine::Fault;
-use raft_types::BackendId;
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
-use raft_types::current::Command;
 use raft_types::limits::CONFIRM_ROWS;
 use raft_types::records::{Counts, Limit, Resource};
+use raft_types::{BackendId, Command};
 
 use crate::jobs::{Allowance, BackupOutage, Backups};
 use crate::testing::{Options, World, bytes};

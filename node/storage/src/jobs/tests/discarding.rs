@@ -1,8 +1,8 @@
 //! Tests of discarding the attempts of uncommitted requests.
 
 use raft_types::commands::DismissIncident;
-use raft_types::current::{Command, Outcome};
 use raft_types::records::IncidentKind;
+use raft_types::{Command, Outcome};
 
 use crate::testing::{Fate, World, bytes};
 

@@ -10,12 +10,11 @@ use node_backend::{BodyMemory, ErrorKind, Operation};
 use node_common::Shortage;
 use node_common::findings::Code;
 use raft_machine::{history, queries};
-use raft_types::BucketId;
 use raft_types::commands::{DeleteObjects, DeleteTarget};
-use raft_types::current::{Command, Outcome};
 use raft_types::history::{CreateSnapshot, DeleteSnapshot, HistoryChange, HistoryRecord, Schedule, Window};
 use raft_types::limits::CONFIRM_ROWS;
 use raft_types::records::ReplicaState;
+use raft_types::{BucketId, Command, Outcome};
 use tokio::sync::watch;
 
 use crate::jobs::JobTimes;

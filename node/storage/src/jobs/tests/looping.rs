@@ -7,9 +7,8 @@ use node_common::Failure;
 use node_common::findings::Code;
 use raft::OpenSessionError;
 use raft_types::commands::{JobChange, OpenSession};
-use raft_types::current::{Envelope, Proposal};
 use raft_types::records::ReplicaState;
-use raft_types::{BootNonce, Record};
+use raft_types::{BootNonce, Envelope, Proposal, Record};
 
 use super::running_job::RunningJob;
 use crate::jobs::integrity::suspect::MarkSuspects;

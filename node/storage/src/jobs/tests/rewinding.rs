@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_machine::{history, queries};
-use raft_types::MillisUtc;
 use raft_types::commands::{ControlJob, JobChange, MoveCursor};
-use raft_types::current::{Command, Outcome};
 use raft_types::history::{HistoryChange, Window};
 use raft_types::rules::JobRow;
+use raft_types::{Command, MillisUtc, Outcome};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -3,9 +3,8 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use raft_types::KeyVersion;
 use raft_types::commands::{DataKey, JobChange, RewrapDataKeys};
-use raft_types::current::{Command, Outcome};
+use raft_types::{Command, KeyVersion, Outcome};
 
 use super::scanned_rows::rows_of_step;
 use crate::jobs::JobId;

@@ -2,9 +2,8 @@
 
 use api_s3::port::{Error, WriteConditions};
 use raft_types::commands::{OpenSession, RemoveNode};
-use raft_types::current::{Command, Envelope, Outcome, Proposal};
 use raft_types::records::SealCause;
-use raft_types::{BootNonce, Record};
+use raft_types::{BootNonce, Command, Envelope, Outcome, Proposal, Record};
 use tokio::sync::watch;
 
 use super::running_job::RunningJob;

@@ -4,10 +4,9 @@ use bytes::Bytes;
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_backend::{ErrorKind, Operation};
 use raft_types::commands::JobChange;
-use raft_types::current::Outcome;
 use raft_types::ids::Incarnation;
 use raft_types::records::SweepPass;
-use raft_types::{Attempt, BlobId, ClusterId, EpochId, IncarnationCounter, PhysicalKey, Refusal};
+use raft_types::{Attempt, BlobId, ClusterId, EpochId, IncarnationCounter, Outcome, PhysicalKey, Refusal};
 
 use crate::jobs::{JobId, JobTimes, Jobs};
 use crate::replicas::KeptReplicas;

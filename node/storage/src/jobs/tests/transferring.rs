@@ -17,10 +17,9 @@ use raft_machine::queries;
 use raft_types::commands::{
     BucketTarget, ConfigureBucket, JobChange, MarkSuspect, SetVersioning, TransferChange,
 };
-use raft_types::current::Command;
 use raft_types::keys::TransferKey;
 use raft_types::records::{BucketLock, TransferPhase, TransferProgress, TransferSpec, Versioning};
-use raft_types::{BackendName, MillisUtc, TransferId};
+use raft_types::{BackendName, Command, MillisUtc, TransferId};
 
 use crate::jobs::{JobId, JobTimes, Jobs};
 use crate::objects::{Source, Stores, Verifier};

@@ -1,9 +1,8 @@
 //! Resolves the key id of a request, and checks that the request may use the key.
 
 use raft_machine::{ReadTables, named_keys, queries};
-use raft_types::BucketId;
-use raft_types::current::Feature;
 use raft_types::named_key::{DEFAULT_KEY, KeyName, NamedKeyRecord, NamedKeyState};
+use raft_types::{BucketId, Feature};
 
 use super::error::NamedKeyError;
 

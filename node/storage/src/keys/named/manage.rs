@@ -8,11 +8,11 @@ use node_crypto::keys::MasterKey;
 use node_crypto::{KeyId, KeyVersion, MasterVersion};
 use raft::View;
 use raft_machine::named_keys;
-use raft_types::current::{Outcome, Rejection};
 use raft_types::named_key::{
     DEFAULT_KEY, Grantee, KeyName, MAX_VERSIONS, MAX_WAIT, MIN_WAIT, NAMED_BIT, NamedKeyChange,
     NamedKeyRecord, NamedKeyState, NamedVersion, SECRETS,
 };
+use raft_types::{Outcome, Rejection};
 
 use super::access::require_level;
 use super::error::NamedKeyError;

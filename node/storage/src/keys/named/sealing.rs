@@ -6,10 +6,9 @@ use node_crypto::{Encryption, KeyId, KeyRef};
 use raft_machine::{named_keys, queries};
 use raft_trace::timings::{Cause, wait_for};
 use raft_types::commands::{ActivateKey, PutBucketKey};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::named_key::{DEFAULT_KEY, KeyName, NamedKeyChange, NamedKeyRecord, SECRETS};
 use raft_types::records::KeyState;
-use raft_types::{BucketId, KeyVersion};
+use raft_types::{BucketId, Command, KeyVersion, Outcome, Rejection};
 
 use super::error::NamedKeyError;
 use crate::keys::rotation::MAX_BUCKET_KEYS;

@@ -7,10 +7,9 @@ use api_s3::port::{
 };
 use api_s3::s3::ErrorCode;
 use raft_machine::{history, queries};
-use raft_types::PrincipalName;
 use raft_types::commands::{self, BucketTarget, DeleteBucket};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::BucketRecord;
+use raft_types::{Command, Outcome, PrincipalName, Rejection};
 
 use super::configuration::check_deletable;
 use crate::objects::permissions::access::{

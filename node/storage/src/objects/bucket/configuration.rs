@@ -10,14 +10,12 @@ use api_s3::s3::ErrorCode;
 use node_common::audit;
 use parking_lot::RwLock;
 use raft_machine::{ReadTables, queries};
-use raft_types::BucketId;
-use raft_types::Digest;
 use raft_types::commands::Edit;
 use raft_types::commands::{BucketTarget, ConfigureBucket};
-use raft_types::current::{Command, Feature, Outcome};
 use raft_types::records::{
     self, AclGrant, AclPermission, BucketDocument, BucketDocumentKind, BucketRecord, Grantee, MetadataPair,
 };
+use raft_types::{BucketId, Command, Digest, Feature, Outcome};
 
 use crate::metadata::RequestView;
 use crate::objects::errors::{execute_failed, rejected, state_fault, unexpected};

@@ -9,9 +9,8 @@ use api_s3::port::{Caller, Error, Intent};
 use api_s3::s3::ErrorCode;
 use raft::View;
 use raft_machine::{feed, queries};
-use raft_types::current::Feature;
 use raft_types::feed::{FeedChange, RETENTION};
-use raft_types::{BucketId, MillisUtc};
+use raft_types::{BucketId, Feature, MillisUtc};
 
 use crate::metadata::RequestView;
 use crate::objects::errors::state_fault;

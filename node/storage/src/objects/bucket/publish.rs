@@ -5,8 +5,8 @@ use api_s3::documents::{BucketDocuments, MAX_POLICY_BYTES, Permission};
 use api_s3::port::{BucketChange, BucketName, Caller, Error, ObjectGateway, Resource};
 use api_s3::s3::ErrorCode;
 use raft_machine::{Fault, ReadTables, queries};
-use raft_types::records::{BucketDocument, BucketDocumentKind};
-use raft_types::{BucketId, Digest, current};
+use raft_types::records::{BucketDocument, BucketDocumentKind, DocumentKind};
+use raft_types::{BucketId, Digest, Feature};
 use serde_json::{Value, json};
 
 use super::configuration::blocked;
@@ -15,7 +15,7 @@ use crate::objects::errors::state_fault;
 use crate::objects::gateway::Gateway;
 
 const SID: &str = "PublishWebsite";
-const WEBSITE: current::DocumentKind = current::DocumentKind::Website;
+const WEBSITE: DocumentKind = DocumentKind::Website;
 
 /// The warning for a website that was dropped below feature level 8.
 pub const UNRECORDED_WEBSITE_ADVICE: &str = "turn a website on again with `aws s3 website s3://BUCKET \
@@ -86,7 +86,7 @@ pub fn may_have_lost_website(
     bucket: BucketId,
     documents: &BucketDocuments,
 ) -> Result<bool, Fault> {
-    if queries::has_feature(tables, current::Feature::DroppedDocuments)? {
+    if queries::has_feature(tables, Feature::DroppedDocuments)? {
         return Ok(queries::dropped_documents(tables, bucket)?.may_include(WEBSITE));
     }
     let policy = documents.policy.as_ref();

@@ -11,8 +11,8 @@ use api_s3::documents::website::Website;
 use api_s3::port::Error;
 use parking_lot::RwLock;
 use raft_machine::{ReadTables, queries};
-use raft_types::current::DocumentKind;
 use raft_types::document::DocumentRecord;
+use raft_types::records::DocumentKind;
 use raft_types::{BucketId, VersionId};
 
 use crate::objects::errors::state_fault;

@@ -7,9 +7,9 @@ use api_s3::documents::website::Website;
 use api_s3::port::{Caller, Denial, Error, Intent, Resource};
 use api_s3::s3::ErrorCode;
 use raft_machine::{ReadTables, queries};
-use raft_types::current::{Command, DocumentKind, Feature};
 use raft_types::document::{KINDS, PutDocument};
-use raft_types::records::Versioning;
+use raft_types::records::{DocumentKind, Versioning};
+use raft_types::{Command, Feature};
 
 use super::configuration::{has_feature, not_finalized};
 use crate::metadata::RequestView;

@@ -5,10 +5,9 @@ use api_s3::port::{
 };
 use raft_machine::public_ids;
 use raft_machine::queries::{self, ListStart, VersionListEntry, VersionStart, VersionsQuery};
-use raft_types::ObjectKey;
 use raft_types::commands::SetVersioning;
-use raft_types::current::Command;
 use raft_types::records::{self, VersionEntry, VersionName};
+use raft_types::{Command, ObjectKey};
 
 use super::configuration::unless_declared;
 use crate::metadata::RequestView;

@@ -6,7 +6,7 @@ use api_s3::documents::Permission;
 use api_s3::documents::website::Website;
 use api_s3::port::{BucketName, Caller, Error, FindObject, Found};
 use raft_machine::{ReadTables, queries};
-use raft_types::current::Feature;
+use raft_types::Feature;
 
 use super::configuration::{blocked, has_admin_block, not_finalized};
 use crate::metadata::RequestView;

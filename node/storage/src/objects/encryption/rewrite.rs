@@ -6,10 +6,9 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use node_crypto::footer::UploadPart;
 use raft_machine::{Fault, ReadTables, history, listed, queries};
 use raft_types::commands::{OrderStamp, ReplaceBlobs};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::named_key::base_of;
 use raft_types::records::{BucketRecord, ClassSet, Content, ObjectRecord, PartRecord, Piece, StorageClass};
-use raft_types::{BlobId, BucketId, ETag, ObjectKey, PartNumber, UploadId};
+use raft_types::{BlobId, BucketId, Command, ETag, ObjectKey, Outcome, PartNumber, Rejection, UploadId};
 
 use super::customer_key::Layered;
 use crate::objects::errors::{execute_failed, read_failed, state_fault, unexpected};

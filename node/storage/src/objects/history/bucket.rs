@@ -7,8 +7,7 @@ use api_s3::port::{Caller, Error, WriteConditions};
 use api_s3::s3::ErrorCode;
 use raft::View;
 use raft_machine::{queries, replication};
-use raft_types::BucketName;
-use raft_types::current::Rejection;
+use raft_types::{BucketName, Rejection};
 
 use crate::objects::bucket::buckets::check_dns_labels;
 use crate::objects::errors::{rejected, state_fault};

@@ -2,12 +2,11 @@
 
 use api_s3::port::{Error, WriteConditions};
 use futures_util::{StreamExt, stream};
-use raft_types::ObjectKey;
-use raft_types::current::{Command, DeleteResult, Outcome, Rejection};
 use raft_types::history::{
     HistoryChange, MAX_RESTORED_BLOBS, MAX_TARGETS, RestoreTarget, RestoreTargets, VersionTarget,
     VersionTargets,
 };
+use raft_types::{Command, DeleteResult, ObjectKey, Outcome, Rejection};
 
 use super::scan::{RestorePage, Step};
 use crate::objects::errors::{execute_failed, rejected, unexpected};

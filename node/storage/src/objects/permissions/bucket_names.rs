@@ -4,9 +4,8 @@ use api_s3::port::{Caller, Error, Session};
 use api_s3::s3::ErrorCode;
 use raft_machine::{queries, replication};
 use raft_types::commands::PutFormerName;
-use raft_types::current::{Command, Feature};
 use raft_types::records::{BucketRecord, FormerNameRecord, NameKind};
-use raft_types::{BucketId, BucketName};
+use raft_types::{BucketId, BucketName, Command, Feature};
 
 use crate::metadata::RequestView;
 use crate::objects::errors::state_fault;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api_s3::port::Error;
 use raft_machine::{ReadTables, queries, replication};
-use raft_types::current::DocumentKind;
+use raft_types::records::DocumentKind;
 use raft_types::replication::{DocumentDigest, Gaps, PeerCheck, Report};
 use raft_types::{BucketId, Record};
 

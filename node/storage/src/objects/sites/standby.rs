@@ -9,14 +9,13 @@ use api_s3::s3::ErrorCode;
 use raft_machine::queries::{self, Lookup};
 use raft_machine::{Fault, ReadTables, pair, public_ids, replication};
 use raft_types::commands::{ObjectChange, OrderStamp, TagSet};
-use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::pair::{PairState, SITE_USER};
 use raft_types::records::{VersionEntry, VersionName};
 use raft_types::replication::{
     PeerCheck, PeerMarker, PeerRequest, PeerResponse, PeerSite, Replica, ReplicaAttributes, ReplicaWrite,
     ReplicatedContent, ReplicationChange, Revisions, Role, SiteRecord,
 };
-use raft_types::{BucketId, IncarnationCounter, MillisUtc, ObjectKey};
+use raft_types::{BucketId, Command, Feature, IncarnationCounter, MillisUtc, ObjectKey, Outcome, Rejection};
 
 use super::peer_checks;
 use crate::metadata::RequestView;

@@ -3,9 +3,8 @@
 use api_s3::port::{Error, WriteConditions};
 use node_backend::fault::{Fault, When};
 use node_backend::{ErrorKind, Operation};
-use raft_types::Refusal;
-use raft_types::current::Outcome;
 use raft_types::records::DeathCause;
+use raft_types::{Outcome, Refusal};
 
 use crate::testing::{Fate, TestBody, World, bytes, until};
 

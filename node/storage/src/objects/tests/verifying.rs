@@ -9,10 +9,9 @@ use node_backend::Reply;
 use node_backend::plain::{Directory, PlainStore};
 use raft_machine::queries;
 use raft_types::commands::{MarkSuspect, TransferChange};
-use raft_types::current::Command;
 use raft_types::keys::TransferKey;
 use raft_types::records::TransferSpec;
-use raft_types::{BackendName, TransferId};
+use raft_types::{BackendName, Command, TransferId};
 use tempfile::TempDir;
 
 use crate::objects::{Comparison, Source, Stores, Verifier};

@@ -4,10 +4,9 @@
 //! the cursor of a job row, which every feature level with migrations can store.
 
 use raft_machine::{Fault, ReadTables, job_rows, queries};
-use raft_types::current::Command;
 use raft_types::records::BucketLock;
 use raft_types::rules::JobRow;
-use raft_types::{BucketId, Record};
+use raft_types::{BucketId, Command, Record};
 
 /// The command that must be committed before the bucket gets `lock`.
 pub fn record(tables: &impl ReadTables, bucket: BucketId, lock: BucketLock) -> Result<Command, Fault> {

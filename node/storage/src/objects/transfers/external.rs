@@ -11,10 +11,12 @@ use node_backend::plain::{Head, PlainStore};
 use node_backend::{ErrorKind, Operation, Reply};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::commands::{ChangeTransfer, FoundOriginal, FoundOriginals, NewObject, TransferChange};
-use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{Content, MetadataPair, ObjectRecord, StorageClass, TransferSpec};
-use raft_types::{BackendName, BucketId, ETag, MillisUtc, ObjectKey, Record, TransferId, limits, reserved};
+use raft_types::{
+    BackendName, BucketId, Command, ETag, Feature, MillisUtc, ObjectKey, Outcome, Record, Rejection,
+    TransferId, limits, reserved,
+};
 
 use crate::objects::encryption::rewrite::RewriteError;
 use crate::objects::errors::{execute_failed, state_fault, store_failed, unexpected};

@@ -3,12 +3,11 @@
 //! A tag or lock that only the copy has may be a client's, so it is never removed.
 
 use node_backend::plain::{Details, Head, Version};
-use raft_types::ObjectKey;
 use raft_types::commands::{ChangeObject, ObjectChange, TagSet};
-use raft_types::current::{Command, Outcome};
 use raft_types::keys::TransferKey;
 use raft_types::records::{ObjectAttributes, ObjectRecord, Retention, RetentionMode};
 use raft_types::reserved::is_portable;
+use raft_types::{Command, ObjectKey, Outcome};
 
 use super::external::{Source, found_original};
 use super::take_over::attributes_of;

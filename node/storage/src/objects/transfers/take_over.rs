@@ -5,12 +5,13 @@ use raft_machine::queries;
 use raft_types::commands::{
     CopiedContent, CopiedOriginal, FoundOriginal, FoundOriginals, TakeOver, TransferChange,
 };
-use raft_types::current::{Command, Feature, Outcome, Rejection};
 use raft_types::records::{
     BucketLock, BucketRecord, Content, MetadataPair, ObjectAttributes, ObjectRecord, Original, Retention,
     RetentionMode, Versioning,
 };
-use raft_types::{BucketId, ETag, MillisUtc, ObjectKey, Record, VersionId, limits};
+use raft_types::{
+    BucketId, Command, ETag, Feature, MillisUtc, ObjectKey, Outcome, Record, Rejection, VersionId, limits,
+};
 
 use super::copy_external::{LARGEST_BODY, ObjectCopy, WrittenCopy, claimed_etag};
 use super::external::{External, Source, found_original};

@@ -2,8 +2,8 @@
 
 use api_s3::documents::Permission;
 use api_s3::port::{Caller, Error, UploadRef};
+use raft_types::Command;
 use raft_types::commands::AbortUpload;
-use raft_types::current::Command;
 
 use super::open::OpenUpload;
 use crate::metadata::RequestView;

@@ -7,9 +7,8 @@ use api_s3::port::{Caller, CompleteUpload, CompletedObject, Encryption, Error, O
 use raft_machine::public_ids;
 use raft_machine::queries::{self, Lookup};
 use raft_types::commands::{self, UploadTarget};
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{BucketRecord, CompletionRecord, Content, VersionName};
-use raft_types::{BucketId, ObjectKey, UploadId};
+use raft_types::{BucketId, Command, ObjectKey, Outcome, UploadId};
 
 use super::listed_parts::Listed;
 use super::open::OpenUpload;

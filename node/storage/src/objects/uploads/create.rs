@@ -2,10 +2,9 @@
 
 use api_s3::port::{Caller, ChecksumType, CreateUpload, CreatedUpload, Encryption, Error, KmsEncryption};
 use raft::View;
-use raft_types::BackendId;
 use raft_types::commands::{self, AbortUpload, UploadTarget};
-use raft_types::current::Command;
 use raft_types::records::{BucketRecord, ObjectAttributes};
+use raft_types::{BackendId, Command};
 
 use super::upload_id;
 use crate::metadata::RequestView;

@@ -6,9 +6,8 @@ use api_s3::port::{
     WriteConditions,
 };
 use raft_types::commands::{CommitPart, OrderStamp, UploadTarget, Written};
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{UploadRecord, Versioning};
-use raft_types::{ETag as StateETag, PartNumber};
+use raft_types::{Command, ETag as StateETag, Outcome, PartNumber};
 
 use super::open::OpenUpload;
 use crate::metadata::RequestView;

@@ -8,9 +8,9 @@ use api_s3::port::{
 use api_s3::s3::ErrorCode;
 use raft_machine::ReadTables;
 use raft_types::commands::{ChangeObject, ObjectChange};
-use raft_types::current::{Command, Rejection};
 use raft_types::records::AclGrant;
 use raft_types::records::{ObjectAttributes, ObjectRecord};
+use raft_types::{Command, Rejection};
 
 use crate::metadata::RequestView;
 use crate::objects::bucket::configuration::require_level;

@@ -11,9 +11,9 @@ use api_s3::port::{
 };
 use futures_util::{TryStreamExt as _, stream};
 use raft_types::commands::{CopyReference, NewObject};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{ObjectAttributes, ObjectRecord};
 use raft_types::reserved::{KMS_KEY, WEBSITE_REDIRECT};
+use raft_types::{Command, Outcome, Rejection};
 
 use super::copy_source::{ReadFailure, copy_source};
 use crate::metadata::RequestView;

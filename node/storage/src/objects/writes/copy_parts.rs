@@ -12,9 +12,8 @@ use parking_lot::Mutex;
 use raft_machine::listed;
 use raft_types::checksum::ChecksumScope;
 use raft_types::commands::{AbortUpload, CommitPart, CopiedParts, CreateUpload, PartsDigest, UploadTarget};
-use raft_types::current::Command;
 use raft_types::records::Piece;
-use raft_types::{ETag, PartNumber, limits};
+use raft_types::{Command, ETag, PartNumber, limits};
 
 use crate::metadata::Metadata;
 use crate::objects::encryption::rewrite::RewriteError;

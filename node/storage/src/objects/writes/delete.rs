@@ -6,10 +6,9 @@ use api_s3::port::{
 use raft_machine::queries::{self, Lookup};
 use raft_machine::{ReadTables, public_ids};
 use raft_types::commands::{DeleteObjects, DeleteTarget};
-use raft_types::current::{Command, DeleteResult, Outcome};
 use raft_types::limits::DELETE_KEYS;
 use raft_types::records::VersionName;
-use raft_types::{BucketId, PrincipalName};
+use raft_types::{BucketId, Command, DeleteResult, Outcome, PrincipalName};
 
 use crate::metadata::RequestView;
 use crate::metadata::lock_time::LockClockLead;

@@ -9,10 +9,9 @@ use std::time::{Duration, Instant};
 use api_s3::port::{Denial, Error};
 use parking_lot::Mutex;
 use raft_machine::queries;
-use raft_types::MillisUtc;
 use raft_types::commands::AdvanceLockClock;
-use raft_types::current::Command;
 use raft_types::records::{ObjectRecord, Retention};
+use raft_types::{Command, MillisUtc};
 
 use crate::clocks::bounded_clock::BoundedClock;
 use crate::metadata::lock_time::LockClockLead;

@@ -11,9 +11,8 @@ use node_crypto::footer::{FooterFacts, Order, Place, UploadPart};
 use raft::View;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{CommitObject, NewObject, OrderStamp, Written};
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{BucketRecord, ObjectAttributes, StorageClass, SystemHeaders};
-use raft_types::{BucketId, Committed, ETag as StateETag, ObjectKey, PrincipalName};
+use raft_types::{BucketId, Command, Committed, ETag as StateETag, ObjectKey, Outcome, PrincipalName};
 
 use super::attributes::check_algorithm;
 use super::compress::FramedBody;

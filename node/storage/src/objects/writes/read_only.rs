@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use api_s3::port::Error;
 use raft_machine::queries;
-use raft_types::current::Command;
+use raft_types::Command;
 
 use crate::metadata::RequestView;
 use crate::objects::errors::state_fault;

@@ -23,8 +23,7 @@ use node_backend::{
     PutOptions, Target, TargetKind,
 };
 use raft_machine::{Fault, ReadTables};
-use raft_types::BackendId;
-use raft_types::current::Outcome;
+use raft_types::{BackendId, Outcome};
 
 pub(super) use self::guard::MarkerGuard;
 use self::object::Stamp;

@@ -4,9 +4,8 @@
 use bytes::Bytes;
 use prost::Message;
 use raft_machine::{Fault, ReadTables, job_rows, queries};
-use raft_types::current::{Outcome, Rejection};
 use raft_types::rules::JobRow;
-use raft_types::{BackendId, IncarnationCounter};
+use raft_types::{BackendId, IncarnationCounter, Outcome, Rejection};
 
 use super::MarkerError;
 use super::object::Stamp;

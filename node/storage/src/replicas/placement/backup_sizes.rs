@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 use raft_machine::{Fault, ReadTables, job_rows, queries};
-use raft_types::BackendId;
-use raft_types::current::Command;
 use raft_types::limits::JOB_FIELD;
 use raft_types::rules::JobRow;
+use raft_types::{BackendId, Command};
 
 /// The longest encoding of one backend's entry.
 const ENTRY_BYTES: usize = 19;

@@ -32,11 +32,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft::View;
 use raft_machine::{Fault, RecoveryHold, history, queries};
-use raft_types::current::{Feature, Row};
 use raft_types::history::{EvictHistory, HistoryRecord, RemovalKey};
+use raft_types::keys::RowKey;
 use raft_types::records::{Content, ReplicaState, VersionEntry};
 use raft_types::{
-    BackendId, BlobId, BucketId, IncarnationCounter, MillisUtc, ObjectKey, UploadId, VersionId,
+    BackendId, BlobId, BucketId, Feature, IncarnationCounter, MillisUtc, ObjectKey, UploadId, VersionId,
 };
 use tokio::sync::watch;
 
@@ -95,7 +95,7 @@ pub(crate) fn extend_cut(cuts: &mut HistoryCuts, bucket: BucketId, cut: HistoryC
 
 /// The smallest key after that of `removal`.
 fn cursor_after(removal: &RemovalKey) -> Vec<u8> {
-    [&removal.encode_key()[..], &[0]].concat()
+    [&removal.to_bytes()[..], &[0]].concat()
 }
 
 /// Whether the bucket has another removal after this one in the same millisecond.

@@ -8,9 +8,8 @@
 
 use prost::Message;
 use raft_machine::{Fault, ReadTables, job_rows, queries};
-use raft_types::current::{Command, Feature};
 use raft_types::rules::JobRow;
-use raft_types::{BackendId, EpochId};
+use raft_types::{BackendId, Command, EpochId, Feature};
 
 /// The number of entries that always fit in the row.
 const MAX_ENTRIES: usize = 24;

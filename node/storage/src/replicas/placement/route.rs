@@ -16,9 +16,8 @@ use node_planner::{Availability, Candidate, Placement, Precedence, RoutingStrate
 use raft::View;
 use raft_machine::queries;
 use raft_trace::timings::{Cause, wait_for};
-use raft_types::current::Feature;
 use raft_types::records::{BackendState, StorageClass};
-use raft_types::{BackendId, BlobId, BucketName};
+use raft_types::{BackendId, BlobId, BucketName, Feature};
 
 use super::classes::spans_domains;
 use super::disk_weights::{DiskOrder, DiskWeights, seed_for};

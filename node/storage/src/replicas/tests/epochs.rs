@@ -7,9 +7,8 @@ use api_s3::port::{Error, WriteConditions};
 use node_backend::Operation;
 use node_backend::fault::{Fault, When};
 use raft_types::commands::SetBackendState;
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{BackendState, DeathCause};
-use raft_types::{BlobId, PhysicalKey};
+use raft_types::{BlobId, Command, Outcome, PhysicalKey};
 
 use crate::replicas::EpochLimits;
 use crate::testing::{Fate, Options, TestBody, World, bytes, until};

@@ -9,9 +9,8 @@ use node_backend::{Backend, Operation};
 use node_common::Shortage;
 use raft_machine::queries;
 use raft_types::commands::{DrainBackend, ProposeSettings, SettingsProposal};
-use raft_types::current::{Command, Outcome};
 use raft_types::records::DrainGoal;
-use raft_types::{BlobId, Digest};
+use raft_types::{BlobId, Command, Digest, Outcome};
 
 use crate::replicas::{AttemptTicket, BackupSizes, DiscardQueue, EpochLimits, Epochs, EpochsError};
 use crate::testing::{Fate, Options, TestBody, World, bytes, hit_limit};

@@ -69,9 +69,9 @@ async fn a_dropped_ticket_names_the_version_that_the_provider_gave() {
     };
     let confirmed = world
         .metadata
-        .execute(raft_types::current::Command::ConfirmDeleted(confirm))
+        .execute(raft_types::Command::ConfirmDeleted(confirm))
         .await;
-    assert_eq!(confirmed, Ok(raft_types::current::Outcome::Done));
+    assert_eq!(confirmed, Ok(raft_types::Outcome::Done));
     world.finish().await;
 }
 

@@ -3,9 +3,8 @@
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use raft::ExecuteError;
-use raft_types::BlobId;
 use raft_types::commands::{NewBlob, Written};
-use raft_types::current::{Command, Outcome, Rejection};
+use raft_types::{BlobId, Command, Outcome, Rejection};
 use tokio::time::timeout;
 
 use super::commit::commit_then;

@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 use raft::ExecuteError;
 use raft_trace::Instrument;
 use raft_trace::timings::{Cause, wait_for};
-use raft_types::current::{Command, Outcome};
+use raft_types::{Command, Outcome};
 use tokio::sync::oneshot;
 
 use super::ticket::AttemptTicket;

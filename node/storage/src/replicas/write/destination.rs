@@ -9,8 +9,7 @@ use node_backend::{BackendKey, Body, Error, ErrorKind, KeyError, Operation, PutO
 use raft::ExecuteError;
 use raft_types::checksum::Crc64;
 use raft_types::commands::{AddReplica, NewReplica};
-use raft_types::current::{Command, Outcome};
-use raft_types::{AttemptAddress, BlobAttempt, BlobId, PhysicalKey};
+use raft_types::{AttemptAddress, BlobAttempt, BlobId, Command, Outcome, PhysicalKey};
 
 use super::commit::commit;
 use super::epoch::{Epochs, EpochsError};

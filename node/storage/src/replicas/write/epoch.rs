@@ -41,9 +41,9 @@ use raft_machine::queries;
 use raft_time::Age as _;
 use raft_types::address::{AttemptAddress, PhysicalKey};
 use raft_types::commands::{CloseEpoch, OpenEpoch, SealEpoch};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::ids::{Attempt, BackendId, BlobId, ClusterId, EpochId, Incarnation, SessionId};
 use raft_types::records::BackendState;
+use raft_types::{Command, Outcome, Rejection};
 use tokio::sync::{Notify, mpsc, watch};
 
 use super::claim::Claim;

@@ -12,8 +12,7 @@ use raft_machine::Fault;
 use raft_machine::queries::{self, Room};
 use raft_trace::timings::{Cause, wait_for};
 use raft_types::commands::{Reserve, TrimReservation};
-use raft_types::current::{Command, Outcome, Rejection};
-use raft_types::{BackendId, EpochId};
+use raft_types::{BackendId, Command, EpochId, Outcome, Rejection};
 use tokio::time::timeout;
 
 use crate::metadata::Metadata;

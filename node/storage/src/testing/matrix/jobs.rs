@@ -6,10 +6,9 @@ use node_backend::ErrorKind;
 use node_backend::Operation::{self, Delete, Get, List, Put};
 use node_backend::fault::{Fault, When};
 use raft_machine::queries;
-use raft_types::BlobId;
 use raft_types::commands::DrainBackend;
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{BackendState, DrainGoal};
+use raft_types::{BlobId, Command, Outcome};
 
 use super::cell::{Cell, KEY, LENGTH, Reach, TURNS};
 use super::column;

@@ -1,13 +1,12 @@
 //! The ways in which history loses versions: expiry, eviction and purge.
 
-use raft_types::current::{Feature, Outcome, Row};
 use raft_types::history::{
     EvictHistory, ExpireHistory, HistoryKey, HistoryRecord, MAX_EXPIRED, RemovalKey, RemovedVersionKey,
     TimeMarkKey, VersionTarget,
 };
-use raft_types::keys::BucketKey;
+use raft_types::keys::{BucketKey, RowKey};
 use raft_types::records::{EventKind, IncidentKind};
-use raft_types::{BucketId, MillisUtc, Released};
+use raft_types::{BucketId, Feature, MillisUtc, Outcome, Released};
 
 use super::{check_count, removed};
 use crate::apply::context::Context;
@@ -106,7 +105,7 @@ fn expire_versions<T: ReadTables>(
                 after: bytes,
             });
         }
-        record.cursor = [&removal.encode_key()[..], &[0]].concat().into();
+        record.cursor = [&removal.to_bytes()[..], &[0]].concat().into();
         if snapshots
             .iter()
             .any(|(_, snapshot)| snapshot.holds(removal.version, removal.position))

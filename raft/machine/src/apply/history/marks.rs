@@ -1,9 +1,8 @@
 //! Writes time marks, and merges those that a rewind of cluster time has left [stale](ClockRewind::is_stale).
 
-use raft_types::BucketId;
 use raft_types::commands::ClockRewind;
-use raft_types::current::{Feature, Outcome};
 use raft_types::history::{HistoryKey, HistoryRecord, TimeMark, TimeMarkKey};
+use raft_types::{BucketId, Feature, Outcome};
 
 use crate::apply::context::Context;
 use crate::apply::stop::Stop;

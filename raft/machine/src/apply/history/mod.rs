@@ -7,12 +7,12 @@ mod restore;
 pub(super) mod site_window;
 mod snapshot;
 
-use raft_types::BucketId;
-use raft_types::current::{DocumentKind, Feature, Outcome, Rejection, Table};
 use raft_types::history::{
     ChangeHistory, DeletedBucket, HistoryChange, HistoryKey, HistoryRecord, MAX_WINDOW, Schedule, Window,
 };
-use raft_types::records::BucketRecord;
+use raft_types::keys::Table;
+use raft_types::records::{BucketRecord, DocumentKind};
+use raft_types::{BucketId, Feature, Outcome, Rejection};
 
 use super::bucket;
 use super::context::Context;

@@ -1,14 +1,15 @@
 //! Undelete: brings back objects and buckets.
 
-use raft_types::current::{DeleteResult, Deletions, Outcome, Rejection, Table};
 use raft_types::history::{MAX_RESTORED_BLOBS, RestoreTarget, VersionTarget};
-use raft_types::keys::{BucketDocumentsKey, BucketKey, BucketNameKey};
+use raft_types::keys::{BucketDocumentsKey, BucketKey, BucketNameKey, Table};
 use raft_types::records::{
     BucketNameRecord, Content, EventKind, ObjectAttributes, ObjectRecord, VersionEntry,
 };
 use raft_types::records::{BucketRecord, Versioning};
 use raft_types::rules::DocumentDeletion;
-use raft_types::{BucketId, BucketName, Gone, Record, Released, limits};
+use raft_types::{
+    BucketId, BucketName, DeleteResult, Deletions, Gone, Outcome, Record, Rejection, Released, limits,
+};
 
 use super::{check_count, mark_live};
 use crate::apply::context::Context;

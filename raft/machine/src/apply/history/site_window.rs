@@ -1,10 +1,9 @@
 //! Replaces a bucket's window with that of a site pair, and brings it back.
 
-use raft_types::BucketId;
-use raft_types::current::{Feature, Rejection};
 use raft_types::history::{HistoryKey, HistoryRecord, ImposedWindow, MAX_WINDOW, SiteWindow, Window};
 use raft_types::pair::PairKey;
 use raft_types::replication::SiteKey;
+use raft_types::{BucketId, Feature, Rejection};
 
 use super::{configure, set_window};
 use crate::apply::context::Context;

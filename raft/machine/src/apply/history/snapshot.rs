@@ -1,10 +1,9 @@
 //! Creates and deletes snapshots.
 
-use raft_types::current::Rejection;
 use raft_types::history::{
     CreateSnapshot, DeleteSnapshot, MAX_SNAPSHOTS, RemovalKey, SnapshotKey, SnapshotRecord, TimeMarkKey,
 };
-use raft_types::{BucketId, MillisUtc};
+use raft_types::{BucketId, MillisUtc, Rejection};
 
 use super::{configure, removed};
 use crate::apply::bucket;

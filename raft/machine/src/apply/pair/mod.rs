@@ -1,7 +1,8 @@
 //! Changes this cluster's side of a site pair.
 
-use raft_types::current::{Feature, Outcome, Rejection, Table};
+use raft_types::keys::Table;
 use raft_types::pair::{PairChange, PairKey, PairRecord};
+use raft_types::{Feature, Outcome, Rejection};
 
 use super::context::Context;
 use super::replication::covered;

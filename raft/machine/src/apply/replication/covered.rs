@@ -1,12 +1,13 @@
 //! The buckets that a site pair covers. Their removals follow, into the standby's protected history.
 
 use raft_types::commands::{ChangeObject, ObjectChange};
-use raft_types::current::{DeleteResult, Deletions, DocumentKind, Feature, Outcome, Rejection};
 use raft_types::pair::removals::{MAX_REMOVALS, QueueEdit, Removal, Removals, UnsentRemovalKey};
 use raft_types::pair::{PairKey, PairRecord, SITE_USER};
-use raft_types::records::{ObjectRecord, VersionEntry, VersionName};
+use raft_types::records::{DocumentKind, ObjectRecord, VersionEntry, VersionName};
 use raft_types::replication::{Rank, SiteKey, SiteRecord, TrackedRecord};
-use raft_types::{BucketId, Gone, MillisUtc, ObjectKey, VersionId};
+use raft_types::{
+    BucketId, DeleteResult, Deletions, Feature, Gone, MillisUtc, ObjectKey, Outcome, Rejection, VersionId,
+};
 
 use crate::apply::changes::Change;
 use crate::apply::context::Context;

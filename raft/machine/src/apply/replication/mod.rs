@@ -5,12 +5,11 @@ pub(super) mod queue;
 pub(super) mod receive;
 mod remove;
 
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::records::Versioning;
 use raft_types::replication::{
     ChangeReplication, MAX_REQUEST, MAX_TEXT, ReplicationChange, ReportKey, Role, SiteKey, SiteRecord,
 };
-use raft_types::{BucketId, Record};
+use raft_types::{BucketId, Feature, Outcome, Record, Rejection};
 
 use super::bucket;
 use super::context::Context;

@@ -1,12 +1,11 @@
 //! Gives local versions their origins, and queues them until the sender reports that they have arrived.
 
-use raft_types::current::{Feature, Rejection};
 use raft_types::records::EventKind;
 use raft_types::replication::{
     MAX_MARKS, Mark, Origin, PendingKey, PendingRecord, Progress, Rank, ReceivedKey, Role, SiteKey,
     SiteRecord, TrackedKey, TrackedRecord,
 };
-use raft_types::{BucketId, MillisUtc, ObjectKey, VersionId, limits};
+use raft_types::{BucketId, Feature, MillisUtc, ObjectKey, Rejection, VersionId, limits};
 
 use super::{check_text, covered};
 use crate::apply::changes::{Change, ChangeKind};

@@ -1,7 +1,6 @@
 //! Applies the other cluster's writes to a standby. Only a null version replaces another.
 
 use raft_types::commands::{AbortUpload, Acl, ObjectChange, TagSet};
-use raft_types::current::{Feature, Outcome, Rejection};
 use raft_types::keys::VersionKey;
 use raft_types::records::{
     DeathCause, DeleteMarker, EventKind, ObjectRecord, RetentionMode, VersionEntry, VersionName, Versioning,
@@ -10,7 +9,7 @@ use raft_types::replication::{
     MAX_AHEAD, MAX_CLOCK_ERROR, Origin, Rank, ReceivedKey, ReceivedRecord, Replica, ReplicaAttributes,
     ReplicaWrite, ReplicatedContent, Revisions, SiteRecord, TrackedKey, TrackedRecord,
 };
-use raft_types::{BucketId, Committed, ETag, MillisUtc, VersionId};
+use raft_types::{BucketId, Committed, ETag, Feature, MillisUtc, Outcome, Rejection, VersionId};
 
 use super::covered::{self, change_attribute};
 use crate::apply::context::Context;

@@ -1,10 +1,9 @@
 //! Repeats the other cluster's removals in a standby. Only delete markers are removed.
 
-use raft_types::BucketId;
-use raft_types::current::Feature;
 use raft_types::keys::VersionKey;
 use raft_types::records::{EventKind, VersionEntry};
 use raft_types::replication::{Origin, Removal};
+use raft_types::{BucketId, Feature};
 
 use super::receive::MAX_DEPTH;
 use crate::apply::context::Context;

@@ -5,9 +5,8 @@ use raft_types::commands::{
     ActivateBackend, AddReplica, AttachBackend, CloseEpoch, GiveUpAttempts, RecordSweep, RemoveReplica,
     SealEpoch, SetBackendState, SweepMark,
 };
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{BackendState, SweepPass};
-use raft_types::{BackendId, BackendNonce, BlobId};
+use raft_types::{BackendId, BackendNonce, BlobId, Command, Outcome, Rejection};
 
 use super::fixture::{Machine, attempt, replica, row_of};
 use crate::queries;

@@ -1,7 +1,7 @@
 //! Backup records.
 
+use raft_types::Command;
 use raft_types::commands::{BeginBackup, CompleteBackup};
-use raft_types::current::Command;
 use raft_types::limits::BACKUPS_BEGUN;
 
 use super::fixture::Machine;

@@ -4,9 +4,8 @@ use raft_types::commands::{
     AddReplica, ClearSuspect, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts, MarkSuspect,
     RemoveReplica,
 };
-use raft_types::current::{Command, Rejection};
 use raft_types::records::{DeathCause, ReplicaState, WorkKind};
-use raft_types::{Attempt, BackendId, BlobId, EpochId};
+use raft_types::{Attempt, BackendId, BlobId, Command, EpochId, Rejection};
 
 use super::fixture::{Machine, attempt, replica, row_of, written_of};
 use crate::queries::{self, AttemptState, attempt_state};

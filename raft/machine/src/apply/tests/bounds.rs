@@ -4,10 +4,11 @@ use raft_types::commands::{
     CommitPart, ConfirmDeleted, DeleteObjects, DeleteTarget, GiveUpAttempts, OpenEpoch, RecordSweep,
     SetBackendState, SweepMark,
 };
-use raft_types::current::{Command, Envelope, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{BackendState, SweepPass, Versioning};
-use raft_types::{Attempt, BackendId, BlobAttempt, EpochId, Record, limits};
+use raft_types::{
+    Attempt, BackendId, BlobAttempt, Command, Envelope, EpochId, Outcome, Record, Rejection, limits,
+};
 
 use super::fixture::{MIB, Machine, attempt, key, row_of};
 use crate::apply::context::{Context, Moment};

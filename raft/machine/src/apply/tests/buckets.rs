@@ -1,9 +1,8 @@
 //! Buckets.
 
-use raft_types::BucketId;
 use raft_types::commands::{CreateBucket, DeleteBucket};
-use raft_types::current::{Command, DeleteResult, Rejection};
 use raft_types::records::{VersionName, Versioning};
+use raft_types::{BucketId, Command, DeleteResult, Rejection};
 
 use super::fixture::Machine;
 use crate::queries;

@@ -1,11 +1,10 @@
 //! Storage classes.
 
 use raft_types::commands::{ExpireTarget, RelabelParts, SetClass};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::keys::PartKey;
 use raft_types::records::StorageClass::{self, Glacier, Standard, StandardIa};
 use raft_types::records::{ClassSet, ObjectRecord, VersionEntry, Versioning};
-use raft_types::{BlobId, FeatureLevel, PartNumber, Released, UploadId, limits};
+use raft_types::{BlobId, Command, FeatureLevel, Outcome, PartNumber, Rejection, Released, UploadId, limits};
 
 use super::copies::copy;
 use super::fixture::{MIB, Machine, create_upload, key, written_of};

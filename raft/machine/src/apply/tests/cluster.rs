@@ -4,8 +4,9 @@ use bytes::Bytes;
 use raft_types::commands::{
     DismissIncident, GiveUpAttempts, ProposeSettings, RegisterNode, RemoveNode, SettingsProposal,
 };
-use raft_types::current::{Command, Envelope, Outcome, Proposal, Rejection};
-use raft_types::{Digest, DiskId, NodeId, Record, SettingsVerdict};
+use raft_types::{
+    Command, Digest, DiskId, Envelope, NodeId, Outcome, Proposal, Record, Rejection, SettingsVerdict,
+};
 
 use super::fixture::{Machine, attempt, bind};
 use crate::memory::MemoryTables;

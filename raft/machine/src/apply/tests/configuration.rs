@@ -1,9 +1,8 @@
 //! Object Lock, lifecycle expiration and the event queue.
 
 use raft_types::commands::*;
-use raft_types::current::{Command, DeleteResult, Outcome, Rejection};
 use raft_types::records::*;
-use raft_types::{FeatureLevel, MillisUtc, VersionId, limits};
+use raft_types::{Command, DeleteResult, FeatureLevel, MillisUtc, Outcome, Rejection, VersionId, limits};
 
 use super::fixture::{Machine, key};
 use crate::queries;

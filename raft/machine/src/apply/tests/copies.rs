@@ -1,9 +1,8 @@
 //! CopyObject by reference.
 
-use raft_types::VersionId;
 use raft_types::commands::CopyReference;
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{MetadataPair, Versioning};
+use raft_types::{Command, Outcome, Rejection, VersionId};
 
 use super::fixture::{MIB, Machine, key, new_object, written_of};
 

@@ -5,9 +5,10 @@ use raft_types::commands::{
     BucketTarget, ConfigureBucket, DeclaredBucket, DeleteBucket, ExpireObjects, ExpireTarget,
     ProposeDeclarations, ProposeSettings, SetVersioning, SettingsProposal,
 };
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{BucketDocument, BucketDocumentKind, BucketRecord, Versioning};
-use raft_types::{BucketName, Digest, FeatureLevel, NodeId, SettingsVerdict, limits};
+use raft_types::{
+    BucketName, Command, Digest, FeatureLevel, NodeId, Outcome, Rejection, SettingsVerdict, limits,
+};
 
 use super::fixture::{Machine, key};
 use crate::queries;

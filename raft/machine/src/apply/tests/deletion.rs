@@ -7,18 +7,20 @@ use raft_types::commands::{
     BucketTarget, ConfigureBucket, DeleteBucket, RaiseFeatureLevel, SaveTransfer, SetBucketOwner,
     TransferChange,
 };
-use raft_types::current::{Command, DocumentKind, Outcome, Row, Table};
 use raft_types::document::{DocumentKey, DocumentRecord, PutDocument};
 use raft_types::history::{
     CreateSnapshot, DeleteSnapshot, DroppedDocuments, DroppedDocumentsKey, HistoryChange,
 };
-use raft_types::records::{BucketDocument, SkippedRecord, TransferProgress, VersionName, Versioning};
+use raft_types::keys::{RowKey, Table};
+use raft_types::records::{
+    BucketDocument, DocumentKind, SkippedRecord, TransferProgress, VersionName, Versioning,
+};
 use raft_types::replication::{
     Origin, Replica, ReplicaWrite, ReplicatedContent, ReplicationChange, Report, Revisions,
 };
 use raft_types::rules::{DocumentDeletion, TableDeletion, dropped_with_bucket, dropped_with_owner};
 use raft_types::website::AssignHost;
-use raft_types::{BucketId, ClusterId, Committed, FeatureLevel, Record, VersionId};
+use raft_types::{BucketId, ClusterId, Command, Committed, FeatureLevel, Outcome, Record, VersionId};
 
 use super::fixture::{MIB, Machine, key};
 use super::history::{HOUR, expire, set_window};
@@ -405,9 +407,9 @@ fn undelete_by_a_rebuild_remembers_dropped_documents() {
     );
 }
 
-fn assert_breaks_i26<K: Row>(machine: &Machine, row: &K, record: &K::Record) {
+fn assert_breaks_i26<K: RowKey>(machine: &Machine, row: &K, record: &K::Record) {
     let mut tables = machine.tables.clone();
-    tables.write([(row.encode_key(), Some(record.encode()))]);
+    tables.write([(row.to_bytes(), Some(record.encode()))]);
     assert_eq!(invariants::violations(&tables).unwrap()[0].id, "I26");
 }
 

@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use raft_types::commands::{AbandonReplicas, AddReplica, DrainBackend, MarkSuspect, SetBackendState};
-use raft_types::current::{Command, Rejection};
 use raft_types::records::{BackendState, DrainGoal, VersionName, Versioning, WorkKind};
-use raft_types::{BackendId, BlobId};
+use raft_types::{BackendId, BlobId, Command, Rejection};
 
 use super::fixture::{Machine, key, replica, written_of};
 use crate::queries;

@@ -1,12 +1,11 @@
 //! Groups, named policies and the rows of their users.
 
-use raft_types::FeatureLevel;
 use raft_types::commands::PutUser;
-use raft_types::current::{Command, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::UserRecord;
 use raft_types::teams::EntityKind::{Group, Policy, User};
 use raft_types::teams::{EntityKind, EntityRecord, MAX_ENTITY_BYTES, NamedText, PutEntity};
+use raft_types::{Command, FeatureLevel, Rejection};
 
 use super::fixture::Machine;
 use crate::{queries, teams};

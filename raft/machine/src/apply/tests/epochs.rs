@@ -3,9 +3,8 @@
 use raft_types::commands::{
     CloseEpoch, CloseSession, OpenSession, RecordSweep, SealEpoch, SealSession, SweepMark,
 };
-use raft_types::current::{Command, Outcome, Proposal, Rejection};
 use raft_types::records::{SealCause, SweepPass};
-use raft_types::{BackendId, BootNonce, EpochId, NodeId};
+use raft_types::{BackendId, BootNonce, Command, EpochId, NodeId, Outcome, Proposal, Rejection};
 
 use super::fixture::{Machine, replica};
 use crate::queries::{self, EpochState};

@@ -3,12 +3,12 @@
 use std::ops::Range;
 
 use raft_types::commands::DeleteBucket;
-use raft_types::current::{Command, DocumentKind, Envelope, Rejection, Row};
 use raft_types::document::PutDocument;
 use raft_types::feed::FeedEventKind::{self, Delete, Marker, Promoted, Put};
 use raft_types::feed::{AdvanceTarget, FeedChange, FeedEventKey, FeedKey, FeedRecord, MAX_BYTES, RETENTION};
-use raft_types::records::{VersionName, Versioning};
-use raft_types::{FeatureLevel, Record};
+use raft_types::keys::RowKey;
+use raft_types::records::{DocumentKind, VersionName, Versioning};
+use raft_types::{Command, Envelope, FeatureLevel, Record, Rejection};
 
 use super::fixture::Machine;
 use crate::{EntryContext, Transaction, feed, invariants};
@@ -157,7 +157,7 @@ fn append_to_full_feed(level: u32) -> Range<u64> {
     let mut full = record(&machine).unwrap();
     full.bytes = MAX_BYTES;
     let mut tables = machine.tables.clone();
-    tables.write([(FeedKey { bucket }.encode_key(), Some(full.encode()))]);
+    tables.write([(FeedKey { bucket }.to_bytes(), Some(full.encode()))]);
 
     let written = machine.written(1);
     let put = Command::CommitObject(Box::new(machine.commit("c", written)));
@@ -208,8 +208,8 @@ fn invariant_finds_a_gap() {
     machine.put("k");
     let bucket = machine.bucket;
     for key in [
-        FeedKey { bucket }.encode_key(),
-        FeedEventKey { bucket, number: 0 }.encode_key(),
+        FeedKey { bucket }.to_bytes(),
+        FeedEventKey { bucket, number: 0 }.to_bytes(),
     ] {
         let mut tables = machine.tables.clone();
         tables.write([(key, None)]);

@@ -7,7 +7,6 @@ use raft_types::commands::{
     CreateBucket, CreateUpload, DeleteObjects, DeleteTarget, NewBlob, NewObject, NewReplica, OpenEpoch,
     OpenSession, OrderStamp, PartsDigest, SetVersioning, UploadTarget, Written,
 };
-use raft_types::current::{Command, DeleteResult, Envelope, Outcome, Proposal, Rejection};
 use raft_types::keys::GarbageKey;
 use raft_types::records::{
     BlobRecord, Frame, GarbageRecord, ObjectRecord, Piece, ReleaseRecord, StorageClass, Suite, VersionName,
@@ -15,8 +14,9 @@ use raft_types::records::{
 };
 use raft_types::{
     Attempt, BackendId, BackendNonce, BlobAttempt, BlobId, BootNonce, BucketId, BucketName, ClusterId,
-    Committed, DiskId, ETag, EncryptionDomain, EpochId, FeatureLevel, IncarnationCounter, MillisUtc, NodeId,
-    NodeName, ObjectKey, PartNumber, Record, Released, RowId, SessionId, UploadId,
+    Command, Committed, DeleteResult, DiskId, ETag, EncryptionDomain, Envelope, EpochId, FeatureLevel,
+    IncarnationCounter, MillisUtc, NodeId, NodeName, ObjectKey, Outcome, PartNumber, Proposal, Record,
+    Rejection, Released, RowId, SessionId, UploadId,
 };
 
 use crate::apply::recovery::{RecoveryStep, recover};

@@ -2,13 +2,15 @@
 
 use bytes::Bytes;
 use raft_types::commands::{BucketTarget, ConfigureBucket, DeleteBucket, DeleteObjects, DeleteTarget};
-use raft_types::current::{Command, DeleteResult, Outcome, Rejection, Row};
 use raft_types::history::{
     EvictHistory, ExpireHistory, HistoryChange, HistoryKey, HistoryRecord, MAX_EXPIRED, MAX_TARGETS,
     RestoreTarget, RestoreTargets, VersionTarget, VersionTargets, Window,
 };
+use raft_types::keys::RowKey;
 use raft_types::records::{BucketLock, DefaultRetention, RetentionMode, Versioning};
-use raft_types::{FeatureLevel, MillisUtc, Record, VersionId, limits};
+use raft_types::{
+    Command, DeleteResult, FeatureLevel, MillisUtc, Outcome, Record, Rejection, VersionId, limits,
+};
 
 use super::bounds::{apply_all, rows_of};
 use super::fixture::{MIB, Machine, key, written_of};
@@ -396,7 +398,7 @@ fn i22_finds_a_wrong_history_record() {
         let mut wrong = record(&machine);
         edit(&mut wrong);
         let mut tables = machine.tables.clone();
-        tables.write([(row.encode_key(), Some(wrong.encode()))]);
+        tables.write([(row.to_bytes(), Some(wrong.encode()))]);
         assert_eq!(invariants::violations(&tables).unwrap()[0].id, "I22");
     }
 }

@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use raft_types::commands::JobChange;
-use raft_types::current::Outcome;
 use raft_types::rules::JobRow;
-use raft_types::{BackendId, MillisUtc};
+use raft_types::{BackendId, MillisUtc, Outcome};
 
 use super::fixture::Machine;
 use crate::apply::RecoveryStep;

@@ -5,9 +5,8 @@ use raft_types::commands::{
     ActivateKey, ClearBucketKey, DataKey, ProveKey, PutBucketKey, PutMasterKey, RecordKeyring, RegisterNode,
     ReplaceBlobs, RewrapBucketKeys, RewrapDataKeys, Written,
 };
-use raft_types::current::{Command, Rejection};
 use raft_types::records::{Sealing, Suite};
-use raft_types::{BackendId, BucketId, DiskId, KeyVersion, SessionId};
+use raft_types::{BackendId, BucketId, Command, DiskId, KeyVersion, Rejection, SessionId};
 
 use super::fixture::Machine;
 use crate::queries;

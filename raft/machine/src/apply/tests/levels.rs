@@ -1,8 +1,9 @@
 //! Feature levels: raised only by an operator, and only once every node supports the new level.
 
 use raft_types::commands::{BindCluster, EndQuarantine, RaiseFeatureLevel};
-use raft_types::current::{Command, Envelope, Outcome, Rejection};
-use raft_types::{FeatureLevel, IncarnationCounter, NodeId, UnknownLevel};
+use raft_types::{
+    Command, Envelope, FeatureLevel, IncarnationCounter, NodeId, Outcome, Rejection, UnknownLevel,
+};
 
 use super::fixture::{Machine, Session, bind};
 use crate::{Fault, Halt, queries};
@@ -82,7 +83,7 @@ fn a_cluster_that_begins_with_a_later_level_is_none_for_this_release() {
         feature_level: Some(LATER),
         ..bind()
     };
-    let envelope = Envelope::new(raft_types::current::Proposal::BindCluster(bind));
+    let envelope = Envelope::new(raft_types::Proposal::BindCluster(bind));
     let at = crate::EntryContext {
         term: 1,
         index: 1,

@@ -3,9 +3,11 @@
 use raft_types::commands::{
     BeginLife, BoundNode, CloseEpoch, EndQuarantine, RecordSweep, RegisterNode, SetBackendState, SweepMark,
 };
-use raft_types::current::{Command, Envelope, Outcome, Proposal, Rejection};
 use raft_types::records::{BackendState, SealCause, SweepPass};
-use raft_types::{BackendId, DiskId, EpochId, IncarnationCounter, MillisUtc, NodeId, Refusal};
+use raft_types::{
+    BackendId, Command, DiskId, Envelope, EpochId, IncarnationCounter, MillisUtc, NodeId, Outcome, Proposal,
+    Refusal, Rejection,
+};
 
 use super::fixture::{Machine, Session};
 use crate::queries::{self, EpochState};

@@ -4,9 +4,8 @@ use raft_types::commands::{
     IssueToken, JoinCluster, MemberChange, RegisterNode, RemoveNode, ReplaceNode, RetireNode, RevokeToken,
     SetNodeVote,
 };
-use raft_types::current::{Command, Outcome, Proposal, Rejection};
 use raft_types::records::{NodeRecord, VoteWish};
-use raft_types::{Digest, DiskId, NodeId, TokenId, limits};
+use raft_types::{Command, Digest, DiskId, NodeId, Outcome, Proposal, Rejection, TokenId, limits};
 
 use super::fixture::Machine;
 use crate::queries;

@@ -1,10 +1,9 @@
 //! Catalog entries are stored whole, and only over the row that their proposer saw.
 
-use raft_types::commands::PutUser;
-use raft_types::current::{Batch, Command, Mirror, Rejection};
+use raft_types::commands::{Batch, Mirror, PutUser};
 use raft_types::pair::catalog::MirroredRecord;
 use raft_types::records::UserRecord;
-use raft_types::{FeatureLevel, Record};
+use raft_types::{Command, FeatureLevel, Record, Rejection};
 
 use super::fixture::Machine;
 use crate::queries;

@@ -1,10 +1,9 @@
 //! Commands are applied at most once.
 
 use raft_types::commands::{Conditions, ETagCondition, GiveUpAttempts, SealSession, Settle};
-use raft_types::current::{Command, DeleteResult, Envelope, Outcome, Rejection};
 use raft_types::limits::{OUTCOMES_TRIMMED, SEQ_WINDOW};
 use raft_types::records::{DeathCause, ReplicaState, VersionName, Versioning};
-use raft_types::{Gone, Refusal, SessionId};
+use raft_types::{Command, DeleteResult, Envelope, Gone, Outcome, Refusal, Rejection, SessionId};
 
 use super::fixture::{Machine, attempt, replica};
 use crate::queries::{self, AttemptState, attempt_state};

@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use raft_types::commands::{Conditions, ETagCondition, ETags};
-use raft_types::current::{Command, DeleteResult, Outcome, Rejection};
 use raft_types::records::{Content, DeathCause, MetadataPair, ReleaseSubject, WorkKind};
-use raft_types::{BucketId, ETag, EpochId, Gone, limits};
+use raft_types::{BucketId, Command, DeleteResult, ETag, EpochId, Gone, Outcome, Rejection, limits};
 
 use super::fixture::{Machine, attempt, key, replica, written_of};
 use crate::queries;

@@ -1,11 +1,10 @@
 //! The row of a site pair, and mirrored commands.
 
-use raft_types::commands::PutUser;
-use raft_types::current::{Command, Mirror, Rejection};
+use raft_types::commands::{Mirror, PutUser};
 use raft_types::pair::catalog::MirroredRecord;
 use raft_types::pair::{PairChange, PairRecord, PairState, SITE_USER, SetPair};
 use raft_types::records::UserRecord;
-use raft_types::{FeatureLevel, PrincipalName, Record};
+use raft_types::{Command, FeatureLevel, PrincipalName, Record, Rejection};
 
 use super::fixture::Machine;
 use crate::{pair, queries};

@@ -1,9 +1,8 @@
 //! Commands during a pending rebuild.
 
-use raft_types::FeatureLevel;
 use raft_types::commands::{AcceptRebuild, Adopt, BeginRebuild};
-use raft_types::current::{Command, DocumentKind, Outcome, Proposal, Rejection};
-use raft_types::records::Versioning;
+use raft_types::records::{DocumentKind, Versioning};
+use raft_types::{Command, FeatureLevel, Outcome, Proposal, Rejection};
 
 use super::deletion::put_document;
 use super::fixture::Machine;

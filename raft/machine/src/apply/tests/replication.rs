@@ -10,15 +10,18 @@ use raft_types::commands::{
     BindCluster, BucketTarget, ChangeObject, ConfigureBucket, DeleteBucket, ExpireObjects, ExpireTarget,
     ObjectChange, PutBucketKey, SetBucketOwner, SetVersioning,
 };
-use raft_types::current::{Command, DeleteResult, DocumentKind, Outcome, Rejection};
 use raft_types::document::PutDocument;
 use raft_types::named_key::{KeyName, MIN_WAIT, NAMED_BIT, NamedKeyChange, NamedVersion, SECRETS};
-use raft_types::records::{BucketLock, ObjectAttributes, Retention, RetentionMode, VersionName, Versioning};
+use raft_types::records::{
+    BucketLock, DocumentKind, ObjectAttributes, Retention, RetentionMode, VersionName, Versioning,
+};
 use raft_types::replication::{
     ListedVersion, MAX_AHEAD, MAX_CLOCK_ERROR, Mark, Marks, Origin, Progress, Removal, ReplicaAttributes,
     ReplicaWrite, ReplicatedContent, ReplicationChange, SiteRecord,
 };
-use raft_types::{ClusterId, FeatureLevel, KeyVersion, MillisUtc, VersionId};
+use raft_types::{
+    ClusterId, Command, DeleteResult, FeatureLevel, KeyVersion, MillisUtc, Outcome, Rejection, VersionId,
+};
 
 use super::fixture::{Machine, bind, key};
 use super::keys::{activate, keyring, sealed};

@@ -1,9 +1,8 @@
 //! Quota reservations.
 
 use raft_types::commands::{BindCluster, GiveUpAttempts, RecordSweep, Reserve, SweepMark, TrimReservation};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::SweepPass;
-use raft_types::{BackendId, EpochId, FeatureLevel};
+use raft_types::{BackendId, Command, EpochId, FeatureLevel, Outcome, Rejection};
 
 use super::fixture::{Machine, attempt, bind};
 use crate::queries;

@@ -4,11 +4,10 @@ use bytes::Bytes;
 use raft_types::commands::{
     BucketTarget, ConfigureBucket, ControlJob, JobChange, MergeTimeMarks, MoveCursor, RewindClock,
 };
-use raft_types::current::{Command, Rejection};
 use raft_types::history::{CreateSnapshot, DeleteSnapshot, HistoryChange};
 use raft_types::records::{BucketLock, DefaultRetention, RetentionMode, Versioning};
 use raft_types::rules::JobRow;
-use raft_types::{FeatureLevel, MillisUtc, VersionId};
+use raft_types::{Command, FeatureLevel, MillisUtc, Rejection, VersionId};
 
 use super::fixture::{Machine, key};
 use super::history::{HOUR, expire, set_window};

@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use raft_types::commands::{ProposeDeclarations, ProposeSettings, RevokeRoleSessions, SettingsProposal};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::SettingsRecord;
-use raft_types::{Digest, NodeId, SettingsVerdict, limits};
+use raft_types::{Command, Digest, NodeId, Outcome, Rejection, SettingsVerdict, limits};
 
 use super::fixture::Machine;
 use crate::queries;

@@ -5,9 +5,10 @@ use raft_types::commands::{
     AbandonReplicas, AddReplica, AddShards, Adopt, ClearSuspect, DeleteObjects, DeleteTarget, DrainBackend,
     MarkSuspect, NewShard, RemoveReplica, RetireReplica,
 };
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{Coding, Compression, DrainGoal, Shard, WorkKind};
-use raft_types::{AttemptAddress, BackendId, BlobId, EpochId, FeatureLevel, limits};
+use raft_types::{
+    AttemptAddress, BackendId, BlobId, Command, EpochId, FeatureLevel, Outcome, Rejection, limits,
+};
 
 use super::fixture::{Machine, key, replica, written_of};
 use super::lives::begin;

@@ -4,11 +4,10 @@ use raft_types::commands::{
     BucketTarget, ChangeObject, ConfigureBucket, CopiedContent, CopiedOriginal, FoundOriginal,
     FoundOriginals, ObjectChange, TagSet, TakeOver, TransferChange,
 };
-use raft_types::current::{Command, DeleteResult, Rejection};
 use raft_types::records::{
     BucketLock, DefaultRetention, MetadataPair, Original, RetentionMode, VersionName, Versioning,
 };
-use raft_types::{FeatureLevel, MillisUtc, Record, TransferId, limits};
+use raft_types::{Command, DeleteResult, FeatureLevel, MillisUtc, Record, Rejection, TransferId, limits};
 
 use super::fixture::{Machine, key, new_object};
 use super::transfers::{change, import, send, start};

@@ -3,9 +3,8 @@
 use raft_types::commands::{
     ChangeTransfer, DeleteBucket, FoundOriginal, FoundOriginals, ObjectKeys, SaveTransfer, TransferChange,
 };
-use raft_types::current::{Command, Rejection};
 use raft_types::records::{Content, TransferProgress, TransferSpec, Versioning};
-use raft_types::{BackendId, FeatureLevel, MillisUtc, Record, TransferId};
+use raft_types::{BackendId, Command, FeatureLevel, MillisUtc, Record, Rejection, TransferId};
 
 use super::fixture::{Machine, key, new_object};
 use crate::queries;

@@ -1,10 +1,9 @@
 //! Multipart uploads.
 
 use raft_types::commands::{AbortUpload, CompleteUpload, Conditions, ETagCondition, ExpireCompletions};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::limits::COMPLETION_KEPT_MILLIS;
 use raft_types::records::{Content, DeathCause, ReleaseSubject};
-use raft_types::{PartNumber, Released};
+use raft_types::{Command, Outcome, PartNumber, Rejection, Released};
 
 use super::fixture::{MIB, Machine, create_upload, written_of};
 use crate::queries;

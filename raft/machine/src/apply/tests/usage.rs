@@ -1,9 +1,8 @@
 //! Usage counters and budget grants.
 
-use raft_types::BackendId;
 use raft_types::commands::{AddUsage, ReportUsage, UsageEntry};
-use raft_types::current::{Command, Outcome, Rejection};
 use raft_types::records::{Counts, Limit, Resource, Subject};
+use raft_types::{BackendId, Command, Outcome, Rejection};
 
 use super::fixture::Machine;
 use crate::queries;

@@ -3,10 +3,9 @@
 use raft_types::commands::{
     ControlJob, Edit, IfUnchanged, JobChange, LogOut, MoveCursor, PutPerson, PutUser, SetBucketOwner,
 };
-use raft_types::current::{Command, Rejection};
 use raft_types::records::{PersonRecord, UserRecord};
 use raft_types::rules::JobRow;
-use raft_types::{FeatureLevel, MillisUtc, PrincipalName};
+use raft_types::{Command, FeatureLevel, MillisUtc, PrincipalName, Rejection};
 
 use super::fixture::Machine;
 use crate::queries;

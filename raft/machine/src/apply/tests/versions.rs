@@ -1,8 +1,7 @@
 //! Versions, null versions, delete markers.
 
-use raft_types::current::{Command, DeleteResult, Rejection};
 use raft_types::records::{VersionName, Versioning};
-use raft_types::{BlobId, VersionId};
+use raft_types::{BlobId, Command, DeleteResult, Rejection, VersionId};
 
 use super::fixture::{Machine, key};
 use crate::queries::{self, Lookup, VersionListEntry, VersionStart, VersionsQuery};

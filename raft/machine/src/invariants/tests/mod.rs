@@ -156,7 +156,7 @@ fn i4_finds_a_current_version_that_is_not_the_newest() {
     breaks("I4", |state| noncurrent(state, 1, not_null(1)));
     breaks("I4", |state| {
         versioned(state);
-        let row = raft_types::keys::TableKey::to_bytes(&CurrentKey {
+        let row = raft_types::keys::RowKey::to_bytes(&CurrentKey {
             bucket: BUCKET,
             key: key(),
         });
@@ -518,7 +518,7 @@ fn i21_finds_a_report_entry_without_a_rebuild() {
 #[test]
 fn a_row_that_cannot_be_read_is_a_fault() {
     let mut state = sound();
-    let row = raft_types::keys::TableKey::to_bytes(&BlobKey { blob: BLOB });
+    let row = raft_types::keys::RowKey::to_bytes(&BlobKey { blob: BLOB });
     state.0.write([(row, Some(Bytes::from_static(&[0xff])))]);
     assert!(violations(&state.0).is_err());
 }

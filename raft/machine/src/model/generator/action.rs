@@ -1,10 +1,11 @@
 //! The next action in a random history.
 
 use raft_types::commands::{EndQuarantine, OpenEpoch};
-use raft_types::current::{Command, Envelope, Outcome, Proposal};
-use raft_types::keys::{ClockKey, TableKey};
+use raft_types::keys::{ClockKey, RowKey};
 use raft_types::limits::{COMPLETION_KEPT_MILLIS, SEQ_WINDOW};
-use raft_types::{BootNonce, DiskId, IncarnationCounter, MillisUtc, NodeId, SessionId};
+use raft_types::{
+    BootNonce, Command, DiskId, Envelope, IncarnationCounter, MillisUtc, NodeId, Outcome, Proposal, SessionId,
+};
 
 use super::dice::Dice;
 use super::history::{History, Sender, bind};

@@ -6,10 +6,11 @@ use raft_types::commands::{
     ProposeSettings, ProveKey, PutBucketKey, RaiseFeatureLevel, RecordKeyring, RegisterNode, RemoveNode,
     SealSession, SetBackendState, SettingsProposal, Settle,
 };
-use raft_types::current::{Command, Proposal};
 use raft_types::keys::Table;
 use raft_types::records::BackendState;
-use raft_types::{Digest, DiskId, FeatureLevel, IncarnationCounter, KeyVersion, NodeId, RowId, SessionId};
+use raft_types::{
+    Command, Digest, DiskId, FeatureLevel, IncarnationCounter, KeyVersion, NodeId, Proposal, RowId, SessionId,
+};
 
 use super::action::{Action, BACKENDS, NODES};
 use super::dice::Dice;

@@ -1,13 +1,12 @@
 //! Actions that consist of several commands.
 
 use bytes::Bytes;
-use raft_types::BackendId;
 use raft_types::commands::{
     ActivateKey, AddReplica, ClearSuspect, ExpireCompletions, MarkSuspect, ProveKey, PutBucketKey,
     RecordKeyring, RemoveReplica,
 };
-use raft_types::current::Command;
 use raft_types::keys::Table;
+use raft_types::{BackendId, Command};
 
 use super::action::Action;
 use super::dice::Dice;

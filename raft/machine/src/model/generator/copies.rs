@@ -4,9 +4,8 @@ use raft_types::commands::{
     AddReplica, ClearSuspect, CloseEpoch, ConfirmDeleted, EndShortage, GarbageRow, GiveUpAttempts,
     MarkSuspect, OpenEpoch, RecordSweep, Release, RemoveReplica, SealEpoch, SweepMark,
 };
-use raft_types::current::Command;
 use raft_types::records::SweepPass;
-use raft_types::{EpochId, RowId, SessionId};
+use raft_types::{Command, EpochId, RowId, SessionId};
 
 use super::action::Action;
 use super::dice::Dice;

@@ -5,11 +5,10 @@ use raft_types::commands::{
     ActivateBackend, AttachBackend, BeginLife, BindCluster, BoundNode, CreateBucket, MemberChange, OpenEpoch,
     OpenSession, UploadTarget,
 };
-use raft_types::current::{Command, Envelope, Outcome, Proposal, Rejection};
 use raft_types::records::StorageClass;
 use raft_types::{
-    BackendNonce, BootNonce, ClusterId, DiskId, EncryptionDomain, FeatureLevel, IncarnationCounter,
-    MillisUtc, NodeId, Record, SessionId,
+    BackendNonce, BootNonce, ClusterId, Command, DiskId, EncryptionDomain, Envelope, FeatureLevel,
+    IncarnationCounter, MillisUtc, NodeId, Outcome, Proposal, Record, Rejection, SessionId,
 };
 
 use super::dice::Dice;

@@ -3,9 +3,8 @@
 use raft_types::commands::{
     IssueToken, JoinCluster, MemberChange, RemoveNode, ReplaceNode, RetireNode, RevokeToken, SetNodeVote,
 };
-use raft_types::current::{Command, Envelope, Proposal};
 use raft_types::records::VoteWish;
-use raft_types::{Digest, DiskId, NodeId, TokenId};
+use raft_types::{Command, Digest, DiskId, Envelope, NodeId, Proposal, TokenId};
 
 use super::action::{Action, NODES};
 use super::dice::Dice;

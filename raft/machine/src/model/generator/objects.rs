@@ -5,9 +5,10 @@ use raft_types::commands::{
     AbortUpload, CommitObject, CopyReference, CreateUpload, DeleteBucket, DeleteObjects, DeleteTarget,
     ExpireCompletions, OrderStamp, SetVersioning, UploadTarget,
 };
-use raft_types::current::Command;
 use raft_types::records::{ObjectRecord, VersionName, Versioning};
-use raft_types::{BackendId, BucketId, ETag, IncarnationCounter, ObjectKey, SessionId, UploadId, VersionId};
+use raft_types::{
+    BackendId, BucketId, Command, ETag, IncarnationCounter, ObjectKey, SessionId, UploadId, VersionId,
+};
 
 use super::action::{Action, BUCKETS};
 use super::choice::some_key;

@@ -4,9 +4,8 @@ use bytes::Bytes;
 use raft_types::commands::{
     AbandonReplicas, ControlJob, DrainBackend, JobChange, MoveCursor, RaiseFeatureLevel,
 };
-use raft_types::current::Command;
 use raft_types::records::DrainGoal;
-use raft_types::{BootNonce, FeatureLevel, limits};
+use raft_types::{BootNonce, Command, FeatureLevel, limits};
 
 use super::dice::Dice;
 use super::history::History;

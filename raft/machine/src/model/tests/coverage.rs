@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
-use raft_types::current::{DeleteResult, Outcome, Rejection};
 use raft_types::keys::Table;
 use raft_types::records::{DeathCause, ReleaseSubject, SealCause, SweepPass};
-use raft_types::{BackendId, FeatureLevel, Refusal, SettingsVerdict};
+use raft_types::{BackendId, DeleteResult, FeatureLevel, Outcome, Refusal, Rejection, SettingsVerdict};
 
 use super::{live, steps};
 use crate::model::generator::history::History;

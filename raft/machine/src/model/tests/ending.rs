@@ -4,10 +4,9 @@ use raft_types::commands::{
     AbortUpload, ConfirmDeleted, DeleteBucket, DeleteObjects, DeleteTarget, EndQuarantine, GarbageRow,
     RecordSweep, Release, SetBackendState, SweepMark,
 };
-use raft_types::current::{Command, DeleteResult, Outcome};
 use raft_types::keys::Table;
 use raft_types::records::{BackendState, SweepPass};
-use raft_types::{BootNonce, DiskId, IncarnationCounter, Released};
+use raft_types::{BootNonce, Command, DeleteResult, DiskId, IncarnationCounter, Outcome, Released};
 
 use crate::model::generator::history::History;
 use crate::queries;

@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
-use raft_types::SettingsVerdict;
 use raft_types::commands::{AdvanceLockClock, ChangeObject, ChangeTransfer, ObjectChange, TransferChange};
-use raft_types::current::{Command, DeleteResult, Outcome, Proposal};
 use raft_types::replication::ReplicationChange;
+use raft_types::{Command, DeleteResult, Outcome, Proposal, SettingsVerdict};
 
 use super::coverage::variant;
 use super::{check, config};

@@ -8,11 +8,10 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 use raft_types::commands::{MergeTimeMarks, RewindClock, TransferChange};
-use raft_types::current::{Command, Envelope, Outcome, Proposal, Table};
 use raft_types::history::{ExpireHistory, HistoryChange, HistoryRecord, SnapshotName, Window};
-use raft_types::keys::KeyRange;
+use raft_types::keys::{KeyRange, Table};
 use raft_types::records::VersionEntry;
-use raft_types::{BucketId, MillisUtc, ObjectKey, Record, VersionId};
+use raft_types::{BucketId, Command, Envelope, MillisUtc, ObjectKey, Outcome, Proposal, Record, VersionId};
 
 use super::config;
 use super::features::assert_reached;

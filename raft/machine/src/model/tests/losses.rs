@@ -2,10 +2,9 @@
 //! lose the last replica of a blob.
 
 use proptest::prelude::*;
-use raft_types::BackendId;
 use raft_types::commands::{AbandonReplicas, DrainBackend};
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{DrainGoal, WorkKind};
+use raft_types::{BackendId, Command, Outcome};
 
 use super::{config, steps};
 use crate::model::generator::action::Action;

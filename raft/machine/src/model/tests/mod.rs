@@ -13,8 +13,7 @@ mod shards;
 
 use proptest::prelude::*;
 use raft_types::commands::RaiseFeatureLevel;
-use raft_types::current::{Command, Outcome};
-use raft_types::{BootNonce, FeatureLevel, NodeId, Record};
+use raft_types::{BootNonce, Command, FeatureLevel, NodeId, Outcome, Record};
 
 use super::generator::dice::{Dice, WORDS};
 use super::generator::history::History;

@@ -10,11 +10,11 @@ use proptest::test_runner::TestRunner;
 use raft_types::commands::{
     AcceptRebuild, Adopt, AdoptBackend, AdoptBucket, BeginRebuild, ForgetRebuild, NewFinding, PutBucketKey,
 };
-use raft_types::current::{Command, Envelope, Outcome, Proposal, Rejection};
 use raft_types::limits::FINDINGS_FORGOTTEN;
 use raft_types::records::{FindingKind, FindingRecord, Versioning};
 use raft_types::{
-    BackendId, BucketId, DiskId, FeatureLevel, Incarnation, IncarnationCounter, KeyVersion, Released,
+    BackendId, BucketId, Command, DiskId, Envelope, FeatureLevel, Incarnation, IncarnationCounter,
+    KeyVersion, Outcome, Proposal, Rejection, Released,
 };
 
 use super::{Step, check, config, live, steps};

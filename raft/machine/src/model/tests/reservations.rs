@@ -3,9 +3,8 @@
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
-use raft_types::SessionId;
 use raft_types::commands::{Reserve, TrimReservation};
-use raft_types::current::Command;
+use raft_types::{Command, SessionId};
 
 use super::{Step, config};
 use crate::model::generator::dice::{Dice, WORDS};

@@ -4,9 +4,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
-use raft_types::BackendId;
 use raft_types::commands::ActivateBackend;
-use raft_types::current::{Command, Outcome};
+use raft_types::{BackendId, Command, Outcome};
 
 use super::coverage::variant;
 use super::losses::give_up;

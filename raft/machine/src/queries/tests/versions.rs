@@ -186,7 +186,7 @@ fn a_listing_goes_on_after_a_version_that_is_gone_meanwhile() {
         key: object_key("a"),
         version: version(2),
     };
-    tables.write([(raft_types::keys::TableKey::to_bytes(&row), None)]);
+    tables.write([(raft_types::keys::RowKey::to_bytes(&row), None)]);
     put(
         &mut tables,
         &CurrentKey {

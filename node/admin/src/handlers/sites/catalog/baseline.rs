@@ -4,7 +4,7 @@
 //! and a digest for each access key. It is checked against the entry's own stamps, so a lost write only causes narrowing.
 
 use node_crypto::Purpose;
-use raft_types::current::Mirror;
+use raft_types::commands::Mirror;
 use raft_types::pair::catalog::{Entry, MirroredRecord};
 use raft_types::records::{AccessKeyRecord, Versioning};
 use raft_types::teams::EntityRecord;

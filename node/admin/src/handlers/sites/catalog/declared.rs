@@ -10,11 +10,10 @@ use node_common::audit;
 use node_config::{ClusterSettings, access_keys};
 use node_identity::grants::names;
 use raft_machine::queries;
-use raft_types::PrincipalName;
-use raft_types::current::{Command, Outcome};
 use raft_types::pair::catalog::{Entry, Indexed, Put, UserEntry};
 use raft_types::records::{AccessKeyRecord, FormerNameRecord, NameKind, UserRecord};
 use raft_types::teams::EntityKind;
+use raft_types::{Command, Outcome, PrincipalName};
 use serde_json::{Value as Json, json};
 
 use super::super::channel::internal;

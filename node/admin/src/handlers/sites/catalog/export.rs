@@ -10,12 +10,11 @@ use node_config::ClusterSettings;
 use node_crypto::{ClusterSecret, Purpose};
 use raft::View;
 use raft_machine::{Fault, named_keys, pair, queries, secrets, teams};
-use raft_types::current::{DocumentKind, Feature};
 use raft_types::named_key::{KeyName, NamedKeyRecord, NamedKeyState};
 use raft_types::pair::catalog::{BucketEntry, Document, Entry, Indexed, KeyEntry, MirroredRecord, UserEntry};
-use raft_types::records::{AccessKeyRecord, BucketRecord, NameKind, UserRecord};
+use raft_types::records::{AccessKeyRecord, BucketRecord, DocumentKind, NameKind, UserRecord};
 use raft_types::teams::{EntityKey, EntityKind, EntityRecord};
-use raft_types::{BucketId, BucketName, Digest, PrincipalName, Record};
+use raft_types::{BucketId, BucketName, Digest, Feature, PrincipalName, Record};
 use serde_json::{Value as Json, json};
 
 use super::super::channel::{internal, secret_of};

@@ -4,10 +4,10 @@ use api_s3::documents::Policy;
 use api_s3::documents::notification::NotificationRules;
 use raft_machine::pair;
 use raft_types::BucketName;
-use raft_types::current::{DocumentKind, Mirror};
+use raft_types::commands::Mirror;
 use raft_types::pair::PairRecord;
 use raft_types::pair::catalog::{BucketEntry, CatalogRequest, Entry};
-use raft_types::records::RevisionRecord;
+use raft_types::records::{DocumentKind, RevisionRecord};
 
 use super::super::channel::Channel;
 use super::exchange::call;

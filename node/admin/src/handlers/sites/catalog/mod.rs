@@ -22,11 +22,10 @@ use exchange::{CLASH, DIFFERS, call, identity, is_empty, was_replica};
 use export::{Catalog, Item, Subject, key_ids};
 use node_crypto::{ClusterSecret, Purpose};
 use raft_machine::{pair, replication, secrets};
-use raft_types::current::Feature;
 use raft_types::pair::catalog::{CatalogRequest, Entry, Index, Indexed, Put, Verdict};
 use raft_types::pair::{PairRecord, PairState};
 use raft_types::records::{AccessKeyRecord, RevisionRecord};
-use raft_types::{Digest, Record};
+use raft_types::{Digest, Feature, Record};
 use store::{Site, invalid};
 use tokio::time::{Duration, Instant};
 

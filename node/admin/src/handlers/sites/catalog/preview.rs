@@ -3,10 +3,9 @@
 use api_s3::documents::Policy;
 use node_identity::narrowing::{dropped_rights, is_deny};
 use raft_machine::teams;
-use raft_types::current::DocumentKind;
 use raft_types::pair::PairRecord;
 use raft_types::pair::catalog::{BucketEntry, CatalogRequest, Entry, Put};
-use raft_types::records::UserRecord;
+use raft_types::records::{DocumentKind, UserRecord};
 use raft_types::teams::{EntityKind, EntityRecord};
 use serde_json::Value as Json;
 

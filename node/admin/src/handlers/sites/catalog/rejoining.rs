@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use raft_machine::{Fault, pair};
-use raft_types::current::{Batch, Command, Mirror};
+use raft_types::Command;
+use raft_types::commands::{Batch, Mirror};
 use raft_types::pair::catalog::{Index, Indexed, MirroredRecord};
 use raft_types::pair::{PairChange, PairRecord};
 use tokio::time::{Duration, Instant, sleep};

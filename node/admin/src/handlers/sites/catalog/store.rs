@@ -10,18 +10,17 @@ use node_crypto::Purpose;
 use node_identity::grants::end_disabled_sessions;
 use raft_machine::{queries, teams};
 use raft_types::commands::{
-    BucketTarget, ConfigureBucket, CreateBucket, DeleteBucket, Edit, IfUnchanged, PutFormerName, PutUser,
-    SetBucketOwner, SetVersioning,
+    Batch, BucketTarget, ConfigureBucket, CreateBucket, DeleteBucket, Edit, IfUnchanged, Mirror,
+    PutFormerName, PutUser, SetBucketOwner, SetVersioning,
 };
-use raft_types::current::{Batch, Command, DocumentKind, Feature, Mirror, Outcome, Rejection};
 use raft_types::document::PutDocument;
 use raft_types::named_key::{Grantee, KeyName, NamedKeyChange};
 use raft_types::pair::catalog::{BucketEntry, Entry, KeyEntry};
 use raft_types::pair::{PairChange, PairRecord, SITE_USER};
-use raft_types::records::{AccessKeyRecord, BucketDocument, UserRecord, Versioning};
+use raft_types::records::{AccessKeyRecord, BucketDocument, DocumentKind, UserRecord, Versioning};
 use raft_types::teams::{EntityKey, EntityKind, EntityRecord, PutEntity};
 use raft_types::website::AssignHost;
-use raft_types::{BucketId, BucketName, PrincipalName};
+use raft_types::{BucketId, BucketName, Command, Feature, Outcome, PrincipalName, Rejection};
 use serde_json::Value as Json;
 
 use super::super::channel::{internal, secret_of};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use cluster_tests_kit::replica;
 use raft_machine::queries;
+use raft_types::Command;
 use raft_types::commands::MarkSuspect;
-use raft_types::current::Command;
 
 use super::super::audit::stored_attempts;
 use super::super::cluster::THREE_NODES;

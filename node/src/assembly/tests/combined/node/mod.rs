@@ -17,7 +17,7 @@ use node_storage::jobs::Schedule;
 use node_storage::objects::Gateway;
 use raft::{Clock, FakeClock, View};
 use raft_machine::census::Census;
-use raft_types::current::{Command, Outcome};
+use raft_types::{Command, Outcome};
 use tokio::task::JoinHandle;
 
 pub(super) use self::jobs::STEP_PAUSE;

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use raft::View;
 use raft_machine::{Cursor, ReadTables};
-use raft_types::current::Table;
-use raft_types::keys::KeyRange;
+use raft_types::keys::{KeyRange, Table};
 
 use super::super::cluster::NAMES;
 use super::super::sim;

@@ -4,9 +4,8 @@ use std::io;
 
 use bytes::Bytes;
 use node_planner::repair::Action;
-use raft_types::current::Outcome;
 use raft_types::records::{BlobContent, Coding, Replica};
-use raft_types::{BackendId, BlobId, Record};
+use raft_types::{BackendId, BlobId, Outcome, Record};
 
 use super::server::LeaderLink;
 use super::wire::{CodingRequest, Report, ShardTarget, Status};

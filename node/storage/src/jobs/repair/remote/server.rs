@@ -7,9 +7,8 @@ use std::time::Duration;
 use node_backend::meter::housekeeping;
 use node_common::chain;
 use raft::PeerStream;
-use raft_types::current::Outcome;
 use raft_types::records::{BlobContent, Shard};
-use raft_types::{AttemptAddress, BackendId, BlobId, Record};
+use raft_types::{AttemptAddress, BackendId, BlobId, Outcome, Record};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
 

@@ -1,9 +1,8 @@
 //! What runs of the job leave in the bucket.
 
 use raft_types::commands::{AdvanceLockClock, ChangeObject, JobChange, ObjectChange};
-use raft_types::current::Command;
 use raft_types::records::{BucketLock, ObjectAttributes, Retention, RetentionMode, VersionEntry};
-use raft_types::{MillisUtc, ObjectKey};
+use raft_types::{Command, MillisUtc, ObjectKey};
 
 use super::{
     CURRENT, KEEP_TWO, NONCURRENT, PAGE, UPLOADS, add_markers, bucket, configure, execute, go_to, midnight,

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_machine::queries;
-use raft_types::MillisUtc;
 use raft_types::commands::{AdvanceLockClock, ChangeObject, JobChange, ObjectChange, TagSet};
-use raft_types::current::Command;
 use raft_types::records::{BucketLock, ObjectAttributes, RetentionMode};
+use raft_types::{Command, MillisUtc};
 
 use super::deleting::{contents, retained};
 use super::scanning::{TEMPORARY, describe, expired, tagged};

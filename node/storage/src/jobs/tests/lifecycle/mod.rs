@@ -14,10 +14,9 @@ use api_s3::port::{
 };
 use raft::{Clock as _, SystemClock};
 use raft_machine::queries;
-use raft_types::BucketId;
 use raft_types::commands::{BucketTarget, ConfigureBucket};
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{BucketDocument, BucketDocumentKind, BucketLock, BucketRecord, ObjectAttributes};
+use raft_types::{BucketId, Command, Outcome};
 
 use crate::testing::{Options, TestBody, World, bytes, key_of};
 

@@ -3,12 +3,11 @@
 use bytes::Bytes;
 use node_common::{AutomationSettings, ClassDefinition};
 use raft_machine::queries;
-use raft_types::MillisUtc;
 use raft_types::commands::AdvanceLockClock;
-use raft_types::current::Command;
 use raft_types::limits::CLASS_TARGETS;
 use raft_types::records::StorageClass::{self, Glacier, StandardIa};
 use raft_types::records::{BucketLock, ObjectAttributes, RetentionMode};
+use raft_types::{Command, MillisUtc};
 
 use super::deleting::{retained, run};
 use super::{

@@ -3,9 +3,8 @@
 use api_s3::port::Versioning;
 use node_common::findings::Code;
 use raft_machine::feed;
-use raft_types::ObjectKey;
 use raft_types::commands::{DeleteObjects, DeleteTarget};
-use raft_types::current::{Command, Outcome};
+use raft_types::{Command, ObjectKey, Outcome};
 
 use super::rules::{bucket, set_rules, status, target, trim};
 use super::{Receiver, queue, world_with, write};

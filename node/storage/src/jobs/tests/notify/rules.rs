@@ -4,11 +4,11 @@ use api_s3::documents::notification::{NotificationRule, NotificationRules};
 use api_s3::port::Versioning;
 use node_common::findings::Code;
 use raft_machine::{feed, queries};
-use raft_types::BucketId;
-use raft_types::current::{Command, DocumentKind};
 use raft_types::document::PutDocument;
 use raft_types::feed::FeedChange;
+use raft_types::records::DocumentKind;
 use raft_types::replication::ReplicationChange;
+use raft_types::{BucketId, Command};
 use serde_json::Value;
 use tokio::sync::watch;
 

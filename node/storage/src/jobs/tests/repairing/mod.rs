@@ -21,10 +21,9 @@ use bytes::Bytes;
 use node_backend::fault::{Fault, KeyFilter, Rule, RuleId, When};
 use node_backend::{ErrorKind, Operation};
 use raft_machine::queries;
-use raft_types::BlobId;
 use raft_types::commands::JobChange;
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{JobRecord, ReplicaState};
+use raft_types::{BlobId, Command, Outcome};
 
 use crate::jobs::{JobId, JobTimes, Jobs};
 use crate::testing::{Fate, Options, World, bytes, until};

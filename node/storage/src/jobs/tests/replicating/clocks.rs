@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use raft_types::MillisUtc;
 use raft_types::commands::{BucketTarget, ChangeObject, ConfigureBucket, ObjectChange};
-use raft_types::current::Command;
 use raft_types::records::{BucketLock, Retention, RetentionMode};
 use raft_types::replication::{PeerRequest, Role};
+use raft_types::{Command, MillisUtc};
 
 use super::Source;
 

@@ -1,6 +1,6 @@
 //! The sender of a bucket that a site pair covers.
 
-use raft_types::current::Mirror;
+use raft_types::commands::Mirror;
 use raft_types::pair::catalog::MirroredRecord;
 use raft_types::pair::removals::{QueueEdit, QueueEdits};
 use raft_types::pair::{PairChange, PairRecord, PairState, SITE_USER, SetPair, SiteAddress};

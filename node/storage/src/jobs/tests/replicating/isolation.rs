@@ -4,9 +4,8 @@ use api_s3::port::{
     BucketName, DeleteObject, DeleteVersion, ObjectGateway, ObjectKey, VersionId, WriteConditions,
 };
 use node_backend::plain::Part;
-use raft_types::BlobId;
 use raft_types::commands::MarkSuspect;
-use raft_types::current::Command;
+use raft_types::{BlobId, Command};
 
 use super::Source;
 use crate::replication::wake_command;

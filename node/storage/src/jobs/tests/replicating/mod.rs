@@ -18,14 +18,13 @@ use api_s3::port::Versioning;
 use node_common::findings::Code;
 use raft_machine::{RecoveryHold, queries, replication};
 use raft_types::commands::{ChangeObject, ExpireObjects, ExpireTarget, ObjectChange, TagSet};
-use raft_types::current::{Command, DocumentKind, Outcome};
 use raft_types::document::PutDocument;
 use raft_types::named_key::{Grantee, KeyName};
-use raft_types::records::{CustomerKeyCheck, MetadataPair, ObjectAttributes, ObjectRecord};
+use raft_types::records::{CustomerKeyCheck, DocumentKind, MetadataPair, ObjectAttributes, ObjectRecord};
 use raft_types::replication::{
     PeerRequest, REPLICA_HEADER, Replica, ReplicaWrite, ReplicatedContent, ReplicationChange, Revisions, Role,
 };
-use raft_types::{BucketId, ObjectKey};
+use raft_types::{BucketId, Command, ObjectKey, Outcome};
 use tokio::sync::watch;
 
 use super::running_job::RunningJob;

@@ -1,10 +1,9 @@
 //! Versions whose named key is destroyed, or missing from their metadata.
 
 use node_common::findings::Code;
-use raft_types::MillisUtc;
 use raft_types::commands::{CopyReference, NewObject};
-use raft_types::current::Command;
 use raft_types::named_key::{DEFAULT_KEY, Grantee, KeyName, MIN_WAIT};
+use raft_types::{Command, MillisUtc};
 
 use super::Source;
 use crate::jobs::encryption::named_keys::DestroyKeys;

@@ -1,7 +1,7 @@
 //! What the sender of a covered bucket does in each role of its site.
 
 use raft_machine::pair;
-use raft_types::current::Mirror;
+use raft_types::commands::Mirror;
 use raft_types::pair::catalog::MirroredRecord;
 use raft_types::pair::{PairChange, PairRecord, PairState, SetPair};
 

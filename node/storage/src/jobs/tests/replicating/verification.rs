@@ -2,8 +2,8 @@
 
 use api_s3::documents::replication::ReplicationRules;
 use raft_machine::{queries, replication};
+use raft_types::Command;
 use raft_types::commands::{DeleteObjects, DeleteTarget};
-use raft_types::current::Command;
 use raft_types::records::VersionName;
 use raft_types::replication::{Finding, Kind, ReplicationChange, Role};
 

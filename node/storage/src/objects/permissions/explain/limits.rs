@@ -7,9 +7,8 @@ use api_s3::port::Error;
 use raft::View;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::{BucketTarget, ConfigureBucket, SetVersioning};
-use raft_types::current::Command;
 use raft_types::records::{Action, BucketDocument, BucketDocumentKind, ObjectRecord, Versioning};
-use raft_types::{BucketId, MillisUtc};
+use raft_types::{BucketId, Command, MillisUtc};
 
 use super::{Explanation, denial, needs_object, stored_key};
 use crate::metadata::lock_time::lock_time;

@@ -2,8 +2,8 @@
 
 use node_planner::RoutingStrategy;
 use raft_types::commands::DrainBackend;
-use raft_types::current::{Command, Outcome};
 use raft_types::records::DrainGoal;
+use raft_types::{Command, Outcome};
 
 use super::*;
 use crate::testing::{TestBody, conditions};

@@ -16,9 +16,8 @@ use node_backend::identity::Identity;
 use node_backend::meter::cost;
 use node_backend::{BackendKey, ErrorKind, KeyPrefix, Operation};
 use raft_types::commands::RemoveReplica;
-use raft_types::current::{Command, Outcome};
 use raft_types::records::{ReplicaState, WorkKind};
-use raft_types::{BackendId, BlobId};
+use raft_types::{BackendId, BlobId, Command, Outcome};
 
 use crate::jobs::JobTimes;
 use crate::testing::{CHUNK, Options, World, bytes, collect};

@@ -1,9 +1,8 @@
 //! Reading snapshots and earlier times through their aliases.
 
 use raft_machine::queries;
-use raft_types::BucketId;
-use raft_types::current::{Command, Outcome};
 use raft_types::history::{CreateSnapshot, HistoryChange, SnapshotName, Window};
+use raft_types::{BucketId, Command, Outcome};
 use serde_json::{Value, json};
 
 use super::support::House;

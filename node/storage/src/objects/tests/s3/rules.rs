@@ -8,7 +8,7 @@ use api_s3::port::{BucketName, Error, ObjectGateway, RequestContext, Resource};
 use node_backend::plain::Directory;
 use raft_machine::queries;
 use raft_types::BackendName;
-use raft_types::current::DocumentKind;
+use raft_types::records::DocumentKind;
 use serde_json::json;
 use tempfile::TempDir;
 

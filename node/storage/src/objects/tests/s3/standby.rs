@@ -2,14 +2,13 @@
 
 use raft_machine::queries;
 use raft_types::commands::{BucketTarget, ConfigureBucket, MarkSuspect};
-use raft_types::current::{Command, Outcome};
 use raft_types::pair::{PairChange, PairRecord, PairState, SITE_USER, SetPair};
 use raft_types::records::{AccessKeyRecord, BucketLock, MetadataPair, Retention, RetentionMode};
 use raft_types::replication::{
     CheckRequest, ListVersions, Origin, PeerMarker, PeerRequest, PeerResponse, REPLICA_HEADER, Removal,
     Replica, ReplicaAttributes, ReplicationChange, Report, Revisions,
 };
-use raft_types::{ClusterId, ETag, MillisUtc, Record, VersionId};
+use raft_types::{ClusterId, Command, ETag, MillisUtc, Outcome, Record, VersionId};
 
 use super::support::House;
 use super::support::ask::{Ask, BOB, User};

@@ -16,8 +16,7 @@ use node_common::{ReplicationSettings, Shortage};
 use node_planner::{Availability, Candidate};
 use raft::View;
 use raft_machine::{Fault, queries};
-use raft_types::current::Feature;
-use raft_types::{BackendId, BackendName};
+use raft_types::{BackendId, BackendName, Feature};
 
 use super::{WriteRoute, with_factor};
 use crate::replicas::attached::Backends;

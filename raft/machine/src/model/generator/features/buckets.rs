@@ -3,11 +3,10 @@
 use raft_types::commands::{
     AdvanceEvents, AdvanceLockClock, BucketTarget, ConfigureBucket, CreateBucket, SetVersioning,
 };
-use raft_types::current::Command;
 use raft_types::records::{
     BucketDocument, BucketDocumentKind, BucketLock, DefaultRetention, EventCursor, RetentionMode, Versioning,
 };
-use raft_types::{MillisUtc, limits};
+use raft_types::{Command, MillisUtc, limits};
 
 use crate::model::generator::action::BUCKETS;
 use crate::model::generator::dice::Dice;

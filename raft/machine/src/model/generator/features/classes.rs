@@ -1,9 +1,8 @@
 //! Writes in a storage class, transitions and relabelling.
 
-use raft_types::SessionId;
 use raft_types::commands::{RelabelParts, SetClass};
-use raft_types::current::Command;
 use raft_types::records::StorageClass;
+use raft_types::{Command, SessionId};
 
 use crate::model::generator::action::Action;
 use crate::model::generator::dice::Dice;

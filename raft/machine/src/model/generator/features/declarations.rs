@@ -4,9 +4,8 @@ use bytes::Bytes;
 use raft_types::commands::{
     DeclaredBucket, ProposeDeclarations, ProposeSettings, RevokeRoleSessions, SettingsProposal,
 };
-use raft_types::current::Command;
 use raft_types::records::{BucketDocument, BucketDocumentKind, Versioning};
-use raft_types::{Digest, limits};
+use raft_types::{Command, Digest, limits};
 
 use crate::model::generator::action::BUCKETS;
 use crate::model::generator::dice::Dice;

@@ -1,9 +1,8 @@
 //! Compare-and-set edits, and the records of people.
 
 use raft_types::commands::{Edit, IfUnchanged, PutPerson, SetBucketOwner};
-use raft_types::current::Command;
 use raft_types::records::PersonRecord;
-use raft_types::{Digest, limits};
+use raft_types::{Command, Digest, limits};
 
 use crate::model::generator::dice::Dice;
 use crate::model::generator::history::History;

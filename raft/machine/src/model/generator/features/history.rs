@@ -3,13 +3,13 @@
 use proptest::collection::SizeRange;
 use proptest::strategy::Strategy;
 use raft_types::commands::{DeleteBucket, DeleteObjects, DeleteTarget};
-use raft_types::current::{Command, DocumentKind};
 use raft_types::document::PutDocument;
 use raft_types::history::{
     CreateSnapshot, DeleteSnapshot, EvictHistory, ExpireHistory, HistoryChange, MAX_WINDOW, RestoreTarget,
     RestoreTargets, Schedule, VersionTarget, VersionTargets, Window,
 };
-use raft_types::{BucketId, MillisUtc};
+use raft_types::records::DocumentKind;
+use raft_types::{BucketId, Command, MillisUtc};
 
 use super::{FeatureAction, FeatureStep, weighted_steps};
 use crate::model::generator::action::{Action, BUCKETS};

@@ -1,10 +1,10 @@
 //! Rotation and deletion of keys.
 
 use bytes::Bytes;
+use raft_types::Command;
 use raft_types::commands::{
     ClearBucketKey, DataKey, PutBucketKey, PutMasterKey, RewrapBucketKeys, RewrapDataKeys,
 };
-use raft_types::current::Command;
 
 use crate::model::generator::dice::Dice;
 use crate::model::generator::history::History;

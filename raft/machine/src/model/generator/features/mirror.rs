@@ -1,9 +1,9 @@
 //! Histories in which `Mirror` and `Batch` create, change and delete buckets.
 
 use proptest::prelude::*;
-use raft_types::SessionId;
-use raft_types::current::{Batch, Command, Mirror};
+use raft_types::commands::{Batch, Mirror};
 use raft_types::pair::catalog::MirroredRecord;
+use raft_types::{Command, SessionId};
 
 use super::{FeatureAction, FeatureStep, weighted_steps};
 use crate::model::generator::action::Action;

@@ -3,12 +3,11 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use raft_types::commands::{ActivateKey, PutBucketKey, RecordKeyring};
-use raft_types::current::Command;
 use raft_types::keys::Table;
 use raft_types::named_key::{
     DEFAULT_KEY, Grantee, KeyName, MIN_WAIT, NAMED_BIT, NamedKeyChange, NamedVersion, SECRETS,
 };
-use raft_types::{BackendId, KeyVersion};
+use raft_types::{BackendId, Command, KeyVersion};
 
 use super::{FeatureAction, FeatureStep, weighted_steps};
 use crate::model::generator::action::Action;

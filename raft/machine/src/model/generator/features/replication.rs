@@ -2,7 +2,6 @@
 
 use proptest::prelude::*;
 use raft_types::commands::{BucketTarget, ConfigureBucket, SetVersioning};
-use raft_types::current::{Command, Outcome};
 use raft_types::history::HistoryChange;
 use raft_types::pair::removals::{self, QueueEdit, QueueEdits, Removals};
 use raft_types::pair::{PairChange, PairRecord, PairState, SetPair};
@@ -11,7 +10,10 @@ use raft_types::replication::{
     MAX_CLOCK_ERROR, Origin, Removal, Replica, ReplicaAttributes, ReplicaWrite, ReplicatedContent,
     ReplicationChange, Revisions, SiteAttributes,
 };
-use raft_types::{BucketId, ClusterId, ETag, IncarnationCounter, MillisUtc, ObjectKey, SessionId, VersionId};
+use raft_types::{
+    BucketId, ClusterId, Command, ETag, IncarnationCounter, MillisUtc, ObjectKey, Outcome, SessionId,
+    VersionId,
+};
 
 use super::versions::{some_retention, some_tags};
 use super::{FeatureAction, FeatureStep, weighted_steps};

@@ -2,9 +2,8 @@
 
 use raft_types::checksum::Crc64;
 use raft_types::commands::{AddShards, CommitObject, NewReplica, NewShard, OrderStamp, RetireReplica};
-use raft_types::current::Command;
 use raft_types::records::{Coding, Compression, Replica, Shard};
-use raft_types::{BlobId, IncarnationCounter, SessionId};
+use raft_types::{BlobId, Command, IncarnationCounter, SessionId};
 
 use crate::model::generator::action::Action;
 use crate::model::generator::choice::some_key;

@@ -4,9 +4,8 @@ use raft_types::commands::{
     ChangeTransfer, CopiedContent, CopiedOriginal, FoundOriginal, FoundOriginals, ObjectKeys, SaveTransfer,
     TakeOver, TransferChange,
 };
-use raft_types::current::Command;
 use raft_types::records::{ObjectAttributes, SkippedRecord, TransferPhase, TransferProgress, TransferSpec};
-use raft_types::{BackendId, MillisUtc, SessionId, TransferId, limits};
+use raft_types::{BackendId, Command, MillisUtc, SessionId, TransferId, limits};
 
 use crate::model::generator::choice::some_key;
 use crate::model::generator::dice::Dice;

@@ -3,12 +3,11 @@
 use raft_types::commands::{
     Acl, ChangeObject, ExpireObjects, ExpireTarget, ObjectChange, ReplaceBlobs, TagSet,
 };
-use raft_types::current::Command;
 use raft_types::records::{
     AclGrant, AclPermission, Content, Grantee, MetadataPair, ObjectAttributes, ObjectRecord, Retention,
     RetentionMode,
 };
-use raft_types::{BucketId, ETag, MillisUtc, ObjectKey, PartNumber, SessionId, limits};
+use raft_types::{BucketId, Command, ETag, MillisUtc, ObjectKey, PartNumber, SessionId, limits};
 
 use crate::model::blob::pieces_of;
 use crate::model::generator::action::Action;

@@ -29,9 +29,9 @@ use node_storage::objects::{AccessPolicy, ReadGranted, SessionRequest};
 use node_storage::testing::{Options, World, bytes};
 use raft_machine::queries;
 use raft_types::commands::{
-    BucketTarget, ConfigureBucket, CreateBucket, DeleteBucket, PutFormerName, SetBucketOwner,
+    BucketTarget, ConfigureBucket, CreateBucket, DeleteBucket, Mirror, PutFormerName, SetBucketOwner,
 };
-use raft_types::current::{Command, DocumentKind, Mirror, Outcome, Rejection, Table};
+use raft_types::keys::Table;
 use raft_types::named_key::{Grantee, KeyName, NamedKeyChange};
 use raft_types::pair::catalog::UserEntry;
 use raft_types::pair::control::{ControlRequest, Greeting};
@@ -39,12 +39,14 @@ use raft_types::pair::peer::{SITE_BUCKET, SiteRequest, SiteResponse};
 use raft_types::pair::removals::{QueueEdit, QueueEdits, Removal, Removals};
 use raft_types::pair::terms::TermReport;
 use raft_types::pair::{PairChange, PairState, SITE_USER, SetPair, SiteAddress};
-use raft_types::records::{AdminRole, BucketDocument, FormerNameRecord, NameKind, UserRecord};
+use raft_types::records::{AdminRole, BucketDocument, DocumentKind, FormerNameRecord, NameKind, UserRecord};
 use raft_types::replication::{PeerRequest, PeerResponse};
 use raft_types::rules::InPair;
 use raft_types::teams::{EntityKind, EntityRecord};
 use raft_types::website::AssignHost;
-use raft_types::{BackendName, BucketId, ClusterId, MillisUtc, PrincipalName, VersionId};
+use raft_types::{
+    BackendName, BucketId, ClusterId, Command, MillisUtc, Outcome, PrincipalName, Rejection, VersionId,
+};
 
 use super::super::channel::{open_request, seal_response};
 use super::super::{control, local_settings, removals, switching, terms};

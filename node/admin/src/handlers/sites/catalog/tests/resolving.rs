@@ -1,6 +1,6 @@
 //! Only a change of rights counts as a revocation.
 
-use raft_types::current::Batch;
+use raft_types::commands::Batch;
 use raft_types::document::PutDocument;
 
 use super::*;

@@ -8,7 +8,7 @@ use api_s3::port::feed::{ChangePage, FeedCursor, ReadChanges};
 use api_s3::port::*;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
-use raft_types::current::DocumentKind;
+use raft_types::records::DocumentKind;
 use tokio::sync::Notify;
 
 use super::gateway::TestGateway;

@@ -91,7 +91,7 @@ fn an_admins_window_stays() {
 
 #[test]
 fn level_8_remembers_no_window() {
-    let mut machine = cluster_at(1, Some(raft_types::current::Feature::SitePairs.since()));
+    let mut machine = cluster_at(1, Some(raft_types::Feature::SitePairs.since()));
     demote(&mut machine);
     become_standby(&mut machine);
     assert_eq!(window(&machine), WINDOW);
