@@ -21,8 +21,7 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// Also the timeout of a heartbeat. A follower of release 0.6 or earlier responds only after a running sync and the
-    /// next one.
+    /// Also the timeout of a heartbeat, whose response may queue behind entries that wait for two log syncs.
     pub(crate) fn heartbeat(self) -> Duration {
         self.max_round_trip.mul_f64(2.2)
     }

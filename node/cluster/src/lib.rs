@@ -17,6 +17,7 @@ pub mod body_memory;
 pub mod certificate_watch;
 pub mod enrollment;
 pub mod joining;
+pub mod old_members;
 pub mod peer_client;
 pub mod renewal;
 pub mod replacement;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use node_cluster::joining;
 use node_cluster::settings::agreement::Agreement;
 use node_cluster::settings::validator::SettingsValidator;
+use node_cluster::{joining, old_members};
 use node_config::NodeConfig;
 use node_identity::secret;
-use node_server::lifecycle::AssembleError;
+use node_server::lifecycle::{AssembleError, Failure};
 use node_storage::metadata::{Metadata, Reads};
 use raft::TOLERANCE;
 use raft_machine::queries;
@@ -29,6 +29,9 @@ pub(super) async fn register(
     let node_id = handle.identity().node;
     let session = open_session(&handle).await?;
     let metadata = Metadata::new(handle, session, Reads::default());
+    if let Some(why) = Box::pin(old_members::start_refusal(&metadata)).await {
+        return Err(Failure::ForOperator(why).into());
+    }
     if let Some(save) = metadata.first_expiry_save()? {
         // A rejection means that another node has saved the clock.
         metadata.execute(save).await?;

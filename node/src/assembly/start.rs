@@ -12,6 +12,7 @@ use node_cluster::attachment::standalone_disk::agree_on_settings;
 use node_cluster::backup::Backup;
 use node_cluster::certificate_watch::WatchCertificate;
 use node_cluster::joining::restrict_derived_token;
+use node_cluster::old_members::RefuseOldMembers;
 use node_cluster::replacement::{Follower, Held, marks};
 use node_cluster::settings::adopted::{Adopted, KeepAdopted};
 use node_cluster::settings::agreement::Agreed;
@@ -276,6 +277,10 @@ impl Startup<'_> {
         let mut tasks = context.start_upkeep(&config, shipper.clone(), self.schedule);
         if context.local.cluster.is_some() {
             tasks.spawn(follower.task(Arc::clone(&config), Arc::clone(&data.keys)));
+        }
+        if let Some(task) = RefuseOldMembers::new(context.metadata.clone(), Arc::clone(&context.local_status))
+        {
+            tasks.spawn(task);
         }
         if let Some(tls) = attach.access.tls.clone() {
             let status = Arc::clone(&context.local_status);

@@ -114,7 +114,7 @@ impl PeerClocks {
     /// Takes the answer of a peer to a question that was asked at `asked` and answered by `answered`.
     pub(crate) fn heard(&self, peer: &NodeName, shown: MillisUtc, asked: Instant, answered: Instant) {
         let exchange = answered.saturating_duration_since(asked);
-        // Nodes of an earlier release say nothing.
+        // Zero is a missing field, not a time.
         if shown == MillisUtc(0) || exchange > LONGEST_EXCHANGE {
             return;
         }

@@ -11,7 +11,7 @@ mod sole_leader;
 mod stall;
 mod transfer;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -104,6 +104,8 @@ pub(crate) struct Shared {
     pub(crate) serving: Mutex<Option<BTreeSet<SessionId>>>,
     /// See [`MetadataHandle::restrict_to_gateways`].
     pub(crate) gateway_token: Mutex<Option<(TokenId, String)>>,
+    /// See [`MetadataHandle::refuse_peers`].
+    pub(crate) refused_peers: Mutex<BTreeMap<NodeId, String>>,
     pub(crate) clock: ComparedClock,
     pub(crate) time_at_start: MillisUtc,
     pub(crate) barrier: Barrier,
@@ -356,6 +358,12 @@ impl MetadataHandle {
     #[doc(hidden)]
     pub fn restrict_to_gateways(&self, token: TokenId, prefix: String) {
         *self.shared().gateway_token.lock() = Some((token, prefix));
+    }
+
+    /// Sets the peers whose commands, reads and candidacies this node refuses, each with the reason. They still receive
+    /// the log and send their reports, so the quorum does not shrink.
+    pub fn refuse_peers(&self, peers: BTreeMap<NodeId, String>) {
+        *self.shared().refused_peers.lock() = peers;
     }
 
     pub(crate) fn take_report(&self, session: SessionId, content: Bytes) {

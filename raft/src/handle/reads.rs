@@ -64,7 +64,7 @@ impl RoutedReads {
             _ = changed => return Err(RoundError::NoLeader),
         };
         match answer.map(|answer| answer.result) {
-            // A leader of an earlier release does not compare histories.
+            // The leader may not have noticed the difference yet.
             Ok(_) if self.health.differs_from(leader.0) => Err(RoundError::NoLeader),
             Ok(Some(wire::read_index_reply::Result::Index(index))) => Ok(ReadIndex(index)),
             Ok(Some(wire::read_index_reply::Result::NotLeader(_)) | None) => Err(RoundError::NoLeader),

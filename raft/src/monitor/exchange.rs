@@ -4,7 +4,7 @@ use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use raft_time::Age as _;
 use raft_types::NodeId;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::history;
 use crate::consensus::RaftId;
@@ -49,13 +49,7 @@ impl Shared {
             report: Some(self.report_for(peer).await),
         };
         let sent = raft_time::monotonic();
-        let report = match within(self.health.timing.call(), link.probe(request)).await {
-            // An earlier release.
-            Err(CallFailed::Status(status)) if status.code() == Code::Unimplemented => {
-                HealthReport::default()
-            }
-            response => response?,
-        };
+        let report = within(self.health.timing.call(), link.probe(request)).await?;
         {
             let mut known = self.health.known.lock();
             known.peers.entry(peer).note_response(sent.age());

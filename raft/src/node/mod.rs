@@ -381,6 +381,7 @@ impl Launch {
             reports: Reports::default(),
             serving: Mutex::default(),
             gateway_token: Mutex::default(),
+            refused_peers: Mutex::default(),
             clock: clock.clone(),
             // The core has replayed the log, and nothing can be proposed or received yet.
             time_at_start: raft_machine::queries::clock(&store.state.view()).unwrap_or_default(),

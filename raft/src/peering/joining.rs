@@ -5,6 +5,7 @@
 
 use raft_machine::queries;
 use raft_types::commands::{JoinCluster, MemberChange};
+use raft_types::feature_level::window;
 use raft_types::{DiskId, Envelope, FeatureLevel, JoinToken, NodeName, Outcome, Proposal, Record, Rejection};
 use tonic::Status;
 
@@ -93,7 +94,7 @@ impl Member {
         Ok(())
     }
 
-    /// Why a node of an earlier release cannot work with what is switched on here.
+    /// Why the release of `caller`, which supports the levels up to `known`, cannot join.
     fn level_beyond(&self, caller: &NodeName, known: u32) -> Result<Option<String>, Status> {
         let identity = queries::identity(&self.handle.local_view());
         let identity = identity.map_err(|fault| Status::internal(fault.to_string()))?;
@@ -102,10 +103,10 @@ impl Member {
 }
 
 fn too_early(caller: &NodeName, known: u32, present: FeatureLevel) -> Option<String> {
-    let known = match known {
-        0 => FeatureLevel::UNNAMED,
-        known => FeatureLevel(known),
-    };
+    let known = FeatureLevel(known);
+    if let Err(too_old) = window::check_peer(caller.as_str(), known) {
+        return Some(too_old.to_string());
+    }
     (known < present).then(|| {
         format!(
             "the cluster is at feature level {present}, but {caller} runs a release that supports at most \
@@ -156,19 +157,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_release_that_does_not_know_what_is_switched_on_is_not_let_in() {
+    fn a_release_joins_only_within_the_window_and_the_level() {
         let name = NodeName::new("node-4").unwrap();
         let refused = |known, present| too_early(&name, known, FeatureLevel(present));
-        assert_eq!(refused(3, 3), None);
-        assert_eq!(refused(4, 3), None);
-        // Releases that did not say so yet.
-        assert_eq!(refused(0, 2), None);
-        for (known, present) in [(0, 3), (3, 4)] {
+        for (known, present) in [(10, 3), (10, 10), (11, 10), (11, 11)] {
+            assert_eq!(refused(known, present), None);
+        }
+        for (known, present, remedy) in [
+            (0, 2, "install 0.7.0"),
+            (9, 9, "install 0.7.0"),
+            (10, 11, "upgrade it to the release"),
+        ] {
             let said = refused(known, present).unwrap();
-            assert!(
-                said.contains("node-4") && said.contains("upgrade it to the release"),
-                "{said}"
-            );
+            assert!(said.contains("node-4") && said.contains(remedy), "{said}");
         }
     }
 

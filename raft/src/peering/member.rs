@@ -66,16 +66,6 @@ impl Member {
         }
     }
 
-    pub(super) async fn append_once(
-        &self,
-        request: wire::AppendRequest,
-    ) -> Result<wire::AppendReply, Status> {
-        let request = AppendEntriesRequest::try_from(request)?;
-        check_append(&self.handle, &request)?;
-        let result = self.raft.append_entries(request).await.map_err(stopped)?;
-        Ok(result.into())
-    }
-
     pub(super) fn append(
         &self,
         messages: Streaming<wire::AppendRequest>,
@@ -110,19 +100,21 @@ impl Member {
 
     pub(super) async fn vote(&self, request: wire::VoteRequest) -> Result<wire::VoteReply, Status> {
         self.check_vote(&request)?;
-        let request = request.for_voter(self.vote_now())?;
+        let request = request.try_into()?;
         let response = self.raft.vote(request).await.map_err(stopped)?;
         Ok(response.into())
     }
 
     pub(super) async fn pre_vote(&self, request: wire::VoteRequest) -> Result<wire::VoteReply, Status> {
         self.check_vote(&request)?;
-        let request = request.for_voter(self.vote_now())?;
+        let request = request.try_into()?;
         let response = self.raft.pre_vote(request).await.map_err(stopped)?;
         Ok(response.into())
     }
 
     fn check_vote(&self, request: &wire::VoteRequest) -> Result<(), Status> {
+        let from = request.header.as_ref().map_or(0, |header| header.from);
+        check_not_refused(&self.handle, from)?;
         if self.handle.shared().health.may_vote(request) {
             return Ok(());
         }
@@ -206,6 +198,7 @@ impl Member {
     }
 
     pub(super) async fn read_index(&self, from: RaftId) -> Result<wire::ReadIndexReply, Status> {
+        check_not_refused(&self.handle, from)?;
         if let Some(index) = self.handle.barrier_now() {
             self.demand.note(from, index.get());
             return Ok(reply(wire::read_index_reply::Result::Index(index.get())));
@@ -288,6 +281,12 @@ impl Member {
     }
 }
 
+/// See [`MetadataHandle::refuse_peers`].
+fn check_not_refused(handle: &MetadataHandle, peer: RaftId) -> Result<(), Status> {
+    let refusal = handle.shared().refused_peers.lock().get(&NodeId(peer)).cloned();
+    refusal.map_or(Ok(()), |why| Err(Status::failed_precondition(why)))
+}
+
 fn check_append(handle: &MetadataHandle, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Status> {
     let shared = handle.shared();
     let leader = wire::Ballot::from(&request.vote);
@@ -335,6 +334,12 @@ async fn propose_all(
         tokio::select! {
             message = messages.next(), if !ended && in_hand.len() < COMMANDS_IN_HAND => match message {
                 Some(Ok(request)) => {
+                    // Checked for each message, because the stream outlasts the start of a refusal.
+                    if let Err(refusal) = check_not_refused(&handle, from) {
+                        // The caller may have gone away.
+                        let _ = replies.send(Err(refusal)).await;
+                        return;
+                    }
                     for wire::Command { ticket, envelope, traceparent } in request.commands {
                         let span = raft_trace::resume(&traceparent, || {
                             raft_trace::root!("raft.propose", otel.kind = "server")

@@ -218,18 +218,6 @@ impl Peer for PeerService {
         Ok(Response::new(wire::CompareReply { comparison }))
     }
 
-    /// Called only by earlier releases, during an upgrade.
-    async fn append_once(
-        &self,
-        request: Request<wire::AppendRequest>,
-    ) -> Result<Response<wire::AppendReply>, Status> {
-        let member = self
-            .admit(CallerTrust::Possible, &request, request.get_ref().header.as_ref())
-            .await?;
-        let reply = member.append_once(request.into_inner()).await?;
-        Ok(Response::new(reply))
-    }
-
     async fn append(
         &self,
         request: Request<Streaming<wire::AppendRequest>>,

@@ -134,6 +134,9 @@ catalogue! {
         => "Wait for it to start, or see its log.";
 
     // Bugs, and gaps in the status itself.
+    ReleaseTooOld = "release-too-old", Problem, after 0,
+        "A node runs a release from before the previous one, so its requests are refused."
+        => "Install the release that the message names on that node, or remove the node.";
     CheckFailed = "check-failed", Problem, after 0,
         "A check of the status failed, so its figures are unknown."
         => "See the log of the reporting node, and ask another node.";

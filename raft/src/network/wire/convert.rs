@@ -171,17 +171,13 @@ impl From<AskForVote<TypeConfig>> for VoteRequest {
     }
 }
 
-impl VoteRequest {
-    /// Decodes the request for a voter whose vote is `own_vote`.
-    ///
-    /// A candidate of release 0.6 or earlier flags a leadership transfer without naming the leader that requested it.
-    /// That transfer overrides the lease of whichever leader this voter follows, as it does in those releases.
-    pub(crate) fn for_voter(self, own_vote: Vote) -> Result<AskForVote<TypeConfig>, Malformed> {
-        let last = self.last.map(Into::into);
-        let named_leader = self.transfer_from.map(Vote::from);
-        let mut request = AskForVote::new(vote(self.candidate)?, last);
-        request.leadership_transfer_from = named_leader.or(self.leadership_transfer.then_some(own_vote));
-        Ok(request)
+impl TryFrom<VoteRequest> for AskForVote<TypeConfig> {
+    type Error = Malformed;
+
+    fn try_from(request: VoteRequest) -> Result<Self, Malformed> {
+        let mut decoded = Self::new(vote(request.candidate)?, request.last.map(Into::into));
+        decoded.leadership_transfer_from = request.transfer_from.map(Vote::from);
+        Ok(decoded)
     }
 }
 
@@ -371,33 +367,22 @@ mod tests {
 
     #[test]
     fn vote_request_carries_a_transfer_as_flag_and_ballot() {
-        let own_vote = Vote::new_committed(5, 3);
         let old_leader = Vote::new_committed(4, 1);
         let mut request = AskForVote::new(Vote::new(6, 2), Some(log_id(4, 9)));
         let ordinary = VoteRequest::from(request.clone());
         assert!(!ordinary.leadership_transfer);
-        assert_eq!(ordinary.for_voter(own_vote).as_ref(), Ok(&request));
+        assert_eq!(AskForVote::<TypeConfig>::try_from(ordinary).as_ref(), Ok(&request));
 
         request.leadership_transfer_from = Some(old_leader);
         let transfer = VoteRequest::from(request.clone());
-        assert!(
-            transfer.leadership_transfer,
-            "earlier releases read only the flag"
-        );
-        assert_eq!(transfer.clone().for_voter(own_vote), Ok(request));
-
-        let flag_only = VoteRequest {
-            transfer_from: None,
-            ..transfer
-        };
-        let received = flag_only.for_voter(own_vote).unwrap();
-        assert_eq!(received.leadership_transfer_from, Some(own_vote));
+        assert!(transfer.leadership_transfer);
+        assert_eq!(AskForVote::<TypeConfig>::try_from(transfer), Ok(request));
     }
 
     #[test]
     fn a_message_without_its_ballot_is_refused() {
         assert!(AppendEntriesRequest::try_from(AppendRequest::default()).is_err());
-        assert!(VoteRequest::default().for_voter(Vote::new(1, 1)).is_err());
+        assert!(AskForVote::<TypeConfig>::try_from(VoteRequest::default()).is_err());
         assert!(VoteResponse::try_from(VoteReply::default()).is_err());
         assert!(Transfer::try_from(TransferLeaderRequest::default()).is_err());
     }

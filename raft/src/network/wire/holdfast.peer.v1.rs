@@ -172,7 +172,7 @@ pub struct VoteRequest {
     pub candidate: ::core::option::Option<Ballot>,
     #[prost(message, optional, tag = "3")]
     pub last: ::core::option::Option<LogId>,
-    /// The leader requested this election, so its lease is ignored. Release 0.6 and earlier know only this flag.
+    /// The leader requested this election, so its lease is ignored. Set together with `transfer_from`.
     #[prost(bool, tag = "4")]
     pub leadership_transfer: bool,
     /// The leader that requested this election. A voter that follows another leader keeps that leader's lease.
@@ -597,7 +597,7 @@ pub struct HealthReport {
     /// The last index that such a sender is known to share with the cluster.
     #[prost(uint64, tag = "18")]
     pub fork_index: u64,
-    /// The status code of each of `problems`. Empty from releases up to 0.5.0.
+    /// The status code of each of `problems`.
     #[prost(string, repeated, tag = "19")]
     pub problem_codes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -833,28 +833,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("holdfast.peer.v1.Peer", "Hello"));
             self.inner.unary(req, path, codec).await
         }
-        /// A single heartbeat, sent by earlier releases. `Append` carries heartbeats and log entries on one stream.
-        pub async fn append_once(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AppendRequest>,
-        ) -> std::result::Result<tonic::Response<super::AppendReply>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/holdfast.peer.v1.Peer/AppendOnce",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("holdfast.peer.v1.Peer", "AppendOnce"));
-            self.inner.unary(req, path, codec).await
-        }
+        /// Carries heartbeats and log entries.
         /// Responses are in request order. The first response that is not `matching` ends the stream.
         pub async fn append(
             &mut self,
@@ -1197,17 +1176,13 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::HelloRequest>,
         ) -> std::result::Result<tonic::Response<super::HelloReply>, tonic::Status>;
-        /// A single heartbeat, sent by earlier releases. `Append` carries heartbeats and log entries on one stream.
-        async fn append_once(
-            &self,
-            request: tonic::Request<super::AppendRequest>,
-        ) -> std::result::Result<tonic::Response<super::AppendReply>, tonic::Status>;
         /// Server streaming response type for the Append method.
         type AppendStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::AppendReply, tonic::Status>,
             >
             + std::marker::Send
             + 'static;
+        /// Carries heartbeats and log entries.
         /// Responses are in request order. The first response that is not `matching` ends the stream.
         async fn append(
             &self,
@@ -1397,49 +1372,6 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HelloSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/holdfast.peer.v1.Peer/AppendOnce" => {
-                    #[allow(non_camel_case_types)]
-                    struct AppendOnceSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::AppendRequest>
-                    for AppendOnceSvc<T> {
-                        type Response = super::AppendReply;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AppendRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::append_once(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AppendOnceSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -9,6 +9,7 @@
 //! [`FeatureLevel::NEWEST`]. Never change the behaviour of a released level, because logs are replayed.
 
 mod feature;
+pub mod window;
 
 use std::fmt;
 

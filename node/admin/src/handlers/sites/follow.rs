@@ -14,6 +14,7 @@ use node_storage::jobs::{BackgroundTask, BackgroundTasks, LocalNodeStatus, StepE
 use node_storage::objects::site_handler::SiteHandler;
 use raft_machine::feed;
 use raft_types::Record;
+use raft_types::feature_level::window;
 use raft_types::pair::control::{ControlRequest, Greeting};
 use raft_types::pair::peer::{SiteRequest, SiteResponse};
 use raft_types::pair::{PairRecord, PairState};
@@ -189,12 +190,25 @@ impl SiteHandler for Administrator {
     }
 }
 
+/// An old site still gets a greeting, by which a former primary learns that it must stop accepting writes.
+fn check_release(caller: &Caller, request: &SiteRequest) -> Result<(), Error> {
+    let is_hello = matches!(request, SiteRequest::Control(body) if *body == ControlRequest::Hello.encode());
+    match &caller.context().client.user_agent {
+        // Not a refusal, which the caller could take for the final outcome of an entry or a removal.
+        Some(agent) if !is_hello => {
+            window::check_site(agent.as_bytes()).map_err(|too_old| Error::Unavailable(too_old.to_string()))
+        }
+        _ => Ok(()),
+    }
+}
+
 async fn serve(service: &AdminService, caller: &Caller, request: SiteRequest) -> Result<Bytes, Error> {
     let denied = || refused("the key does not allow this; repeat `site invite` and `site pair`");
     let pair = control::read(service).await?.ok_or_else(denied)?;
     let key_id: &str = &caller.credential().access_key;
     let key = pair.keys.iter().find(|key| key.id == key_id).ok_or_else(denied)?;
     let is_link = key.expires.is_none();
+    check_release(caller, &request)?;
     let request = match request {
         SiteRequest::Control(body) => ControlRequest::decode(body).map_err(refused)?,
         _ if !is_link => return Err(denied()),
