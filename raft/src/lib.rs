@@ -46,7 +46,6 @@ pub mod memory;
 
 mod clock;
 mod compaction;
-mod compat;
 mod consensus;
 mod copy;
 mod directory;
@@ -82,15 +81,14 @@ mod testing;
 
 pub use clock::{Clock, ClockVerdict, FakeClock, SystemClock, TOLERANCE};
 pub use compaction::CompactionLimits;
-pub use compat::Applied;
 pub use copy::{CopyAbout, LogSegment, StateCopy, check_copy};
 #[doc(hidden)]
 pub use copy::{LogComparison, LogFingerprints};
 pub use error::{CopyError, Damage, Error};
 pub use fatal::{Fatal, FatalCause};
 pub use handle::{
-    Applied as AppliedCommand, BarrierError, Boot, Leadership, Member, MemberRole, MetadataHandle,
-    NodeIdentity, Overview, OverviewError, ProposeError, ReadIndex, Report, ReportError, Role, TransferError,
+    Applied, BarrierError, Boot, Leadership, Member, MemberRole, MetadataHandle, NodeIdentity, Overview,
+    OverviewError, ProposeError, ReadIndex, Report, ReportError, Role, TransferError,
 };
 pub use incarnation::{
     Beginning, NewLife, OtherNode, Rebuilding, Replacement, RollForward, Scratch, ScratchRow, Survey,

@@ -39,7 +39,6 @@ pub mod secrets;
 pub mod teams;
 
 mod clock;
-mod compat;
 #[cfg(test)]
 mod counting;
 mod effect;
@@ -50,9 +49,8 @@ mod port;
 mod rows;
 mod transaction;
 
-pub use apply::{EntryContext, apply, apply_command};
-pub use compat::Applied;
-pub use effect::{Applied as AppliedCommand, Effect};
+pub use apply::{EntryContext, apply_command};
+pub use effect::{Applied, Effect};
 pub use fault::{Fault, Halt};
 #[doc(hidden)]
 pub use hold::RecoveryHold;

@@ -88,7 +88,7 @@ async fn a_command_that_this_release_cannot_read_is_not_let_into_the_log() {
     let handle = node.handle();
     let future_version = Bytes::from_static(&[0x08, 0x63, 0x12, 0x00]);
     for unreadable in [Bytes::from_static(b"\xff\xff"), Bytes::new(), future_version] {
-        let refused = handle.propose(unreadable).await;
+        let refused = handle.submit(unreadable).await;
         assert!(matches!(refused, Err(ProposeError::Unreadable(_))), "{refused:?}");
     }
     let session = Session::open(&handle, SessionOptions::default()).await.unwrap();

@@ -67,7 +67,7 @@ async fn a_cluster_of_one_is_founded_written_read_and_shut_down() {
     );
 
     let session = session(&node).await;
-    let outcome = session.execute(create_bucket("bucket")).await.unwrap();
+    let outcome = session.submit(create_bucket("bucket")).await.unwrap();
     let Outcome::BucketCreated(bucket) = outcome else {
         panic!("{outcome:?}")
     };
@@ -90,12 +90,12 @@ async fn a_cluster_of_one_is_founded_written_read_and_shut_down() {
     );
     session.close().await.unwrap();
     assert_eq!(
-        session.execute(create_bucket("other")).await,
+        session.submit(create_bucket("other")).await,
         Err(ExecuteError::SessionSealed)
     );
     node.shutdown().await.unwrap();
     assert!(matches!(handle.barrier().await, Err(BarrierError::Shutdown)));
-    let refused = handle.propose(bytes::Bytes::new()).await;
+    let refused = handle.submit(bytes::Bytes::new()).await;
     assert_eq!(refused, Err(ProposeError::Shutdown));
 }
 
@@ -104,7 +104,7 @@ async fn acknowledged_commands_survive_shutdown_and_kill() {
     let folder = tempfile::tempdir().unwrap();
     let node = bootstrap(folder.path()).await;
     let one = session(&node).await;
-    one.execute(create_bucket("first")).await.unwrap();
+    one.submit(create_bucket("first")).await.unwrap();
     let (first_boot, first_id) = (one.boot().number, one.id());
     drop(one);
     let before = digest(&node.handle().local_view());
@@ -115,7 +115,7 @@ async fn acknowledged_commands_survive_shutdown_and_kill() {
     let two = session(&node).await;
     assert!(two.boot().number > first_boot);
     assert!(two.id() > first_id);
-    two.execute(create_bucket("second")).await.unwrap();
+    two.submit(create_bucket("second")).await.unwrap();
     let before = digest(&node.handle().local_view());
     // Like a process that is killed: nothing is written out.
     drop(node);
@@ -151,7 +151,7 @@ async fn what_was_acknowledged_is_in_every_later_read() {
         tokio::spawn(async move {
             for round in 0..40 {
                 let name = format!("bucket-{task}-{round}");
-                session.execute(create_bucket(&name)).await.unwrap();
+                session.submit(create_bucket(&name)).await.unwrap();
                 let view = handle.read().await.unwrap();
                 let name = BucketName::new(name).unwrap();
                 assert!(queries::bucket_by_name(&view, &name).unwrap().is_some(), "{name}");
@@ -171,7 +171,7 @@ async fn of_many_who_race_for_a_name_exactly_one_gets_it() {
     let session = session(&node).await;
     let racers = (0..64).map(|_| {
         let session = session.clone();
-        tokio::spawn(async move { session.execute(create_bucket("wanted")).await.unwrap() })
+        tokio::spawn(async move { session.submit(create_bucket("wanted")).await.unwrap() })
     });
     let mut winners = 0;
     for racer in racers.collect::<Vec<_>>() {
@@ -194,11 +194,11 @@ async fn a_session_opened_again_has_another_boot_and_seals_the_first() {
     assert_eq!(second.boot().number, first.boot().number + 1);
     assert_ne!(second.boot().nonce, first.boot().nonce);
     assert_eq!(
-        first.execute(create_bucket("bucket")).await,
+        first.submit(create_bucket("bucket")).await,
         Err(ExecuteError::SessionSealed)
     );
     first.sealed().await;
-    second.execute(create_bucket("bucket")).await.unwrap();
+    second.submit(create_bucket("bucket")).await.unwrap();
     let last = second.boot().number;
     drop((first, second));
     node.shutdown().await.unwrap();
@@ -221,7 +221,7 @@ async fn entries_carry_the_clock_of_the_leader_and_it_never_runs_backwards() {
     for now in [2_000_000, 1_500_000, 2_000_001] {
         clock.set(MillisUtc(now));
         session
-            .execute(create_bucket(&format!("bucket-{}", seen.len())))
+            .submit(create_bucket(&format!("bucket-{}", seen.len())))
             .await
             .unwrap();
         seen.push(queries::clock(&node.handle().local_view()).unwrap().0);
@@ -235,7 +235,7 @@ async fn a_command_that_is_too_long_is_refused_before_it_is_sent() {
     let folder = tempfile::tempdir().unwrap();
     let node = bootstrap(folder.path()).await;
     let before = node.handle().local_view().applied_index();
-    let refused = node.handle().propose(vec![0; (1 << 20) + 1].into()).await;
+    let refused = node.handle().submit(vec![0; (1 << 20) + 1].into()).await;
     assert!(
         matches!(refused, Err(ProposeError::TooLarge { .. })),
         "{refused:?}"
@@ -273,7 +273,7 @@ async fn the_log_is_compacted_and_the_node_starts_from_what_is_left() {
     };
     let node = store(folder.path()).bootstrap(options()).await.unwrap();
     let session = session(&node).await;
-    session.execute(create_bucket("bucket")).await.unwrap();
+    session.submit(create_bucket("bucket")).await.unwrap();
     let toggle = |enabled: bool| {
         Command::SetVersioning(SetVersioning {
             bucket: BucketId(1),
@@ -295,7 +295,7 @@ async fn the_log_is_compacted_and_the_node_starts_from_what_is_left() {
     // Until a second snapshot has replaced the first.
     let mut seen = std::collections::BTreeSet::new();
     while seen.len() < 3 {
-        session.execute(toggle(round % 2 == 0)).await.unwrap();
+        session.submit(toggle(round % 2 == 0)).await.unwrap();
         seen.extend(newest());
         round += 1;
         assert!(round < 100_000, "no snapshot is built");
@@ -322,7 +322,7 @@ async fn the_state_that_was_lost_with_the_power_is_applied_again_from_the_log() 
     let folder = tempfile::tempdir().unwrap();
     let node = bootstrap(folder.path()).await;
     let one = session(&node).await;
-    one.execute(create_bucket("early")).await.unwrap();
+    one.submit(create_bucket("early")).await.unwrap();
     drop(one);
     node.shutdown().await.unwrap();
     // The state as it was synced last; the log goes on.
@@ -331,9 +331,7 @@ async fn the_state_that_was_lost_with_the_power_is_applied_again_from_the_log() 
     let node = start(folder.path()).await;
     let two = session(&node).await;
     for index in 0..100 {
-        two.execute(create_bucket(&format!("late-{index}")))
-            .await
-            .unwrap();
+        two.submit(create_bucket(&format!("late-{index}"))).await.unwrap();
     }
     let expected = digest(&node.handle().local_view());
     drop(two);
@@ -352,17 +350,13 @@ async fn a_state_that_is_ahead_of_the_log_is_kept() {
     // with the power is in the state.
     let folder = tempfile::tempdir().unwrap();
     let node = bootstrap(folder.path()).await;
-    session(&node)
-        .await
-        .execute(create_bucket("early"))
-        .await
-        .unwrap();
+    session(&node).await.submit(create_bucket("early")).await.unwrap();
     node.build_snapshot().await.unwrap();
     node.shutdown().await.unwrap();
     let aside = folder.path().join("aside");
     copy(&folder.path().join("data/raftlog"), &aside);
     let node = start(folder.path()).await;
-    session(&node).await.execute(create_bucket("late")).await.unwrap();
+    session(&node).await.submit(create_bucket("late")).await.unwrap();
     let expected = digest(&node.handle().local_view());
     node.shutdown().await.unwrap();
     std::fs::remove_dir_all(folder.path().join("data/raftlog")).unwrap();
@@ -370,11 +364,7 @@ async fn a_state_that_is_ahead_of_the_log_is_kept() {
 
     let node = start(folder.path()).await;
     assert_eq!(digest(&node.handle().local_view()), expected);
-    session(&node)
-        .await
-        .execute(create_bucket("later"))
-        .await
-        .unwrap();
+    session(&node).await.submit(create_bucket("later")).await.unwrap();
     let expected = digest(&node.handle().local_view());
     node.shutdown().await.unwrap();
     let node = start(folder.path()).await;

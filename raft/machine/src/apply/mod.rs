@@ -91,8 +91,6 @@ pub use revocation::Revocation;
 #[doc(hidden)]
 pub use undelete::Undelete;
 
-pub use crate::compat::apply;
-
 /// Where a command stands in history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryContext {

@@ -1,6 +1,6 @@
 //! A naive reference model of the state machine.
 //!
-//! It takes the same commands as [`apply`](crate::apply()), at the same log positions, and returns the expected
+//! It takes the same commands as [`apply_command`](crate::apply_command), at the same log positions, and returns the expected
 //! outcomes and query results. Tests compare the two after every command. Tests of other crates get random logs from
 //! [`histories`].
 //!

@@ -49,7 +49,7 @@ pub fn incarnations(tables: &impl ReadTables) -> Result<Vec<(IncarnationCounter,
 
 /// Index of the last entry that changed a small table; 0 if none did. Kept for `buckets`, `backends`,
 /// `settings`, `keys`, `principals` and `nodes`.
-pub fn revision(tables: &impl ReadTables, table: impl Into<raft_types::keys::Table>) -> Result<u64, Fault> {
+pub fn revision(tables: &impl ReadTables, table: Table) -> Result<u64, Fault> {
     let table = table.into();
     Ok(rows::get(tables, &RevisionKey { table })?.map_or(0, |revision| revision.index))
 }
@@ -107,6 +107,6 @@ pub fn incidents(
 }
 
 /// Whether the feature level has switched something on.
-pub fn has_feature(tables: &impl ReadTables, feature: impl Into<Feature>) -> Result<bool, Fault> {
+pub fn has_feature(tables: &impl ReadTables, feature: Feature) -> Result<bool, Fault> {
     Ok(identity(tables)?.is_some_and(|identity| identity.feature_level.has(feature)))
 }

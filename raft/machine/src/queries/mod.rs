@@ -79,7 +79,6 @@ pub use versions_listing::{VersionListEntry, VersionPage, VersionStart, Versions
 pub use crate::clock::clock;
 #[doc(hidden)]
 pub use crate::clock::clock_rewind;
-pub use crate::compat::{has_feature_v2, outcome, overrides_declaration};
 
 #[cfg(test)]
 mod tests;

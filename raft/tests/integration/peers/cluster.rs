@@ -353,7 +353,7 @@ pub(crate) fn create_bucket(name: &str) -> Command {
 }
 
 pub(crate) async fn create(session: &Session, name: &str) -> BucketId {
-    match soon("a command", session.execute(create_bucket(name)))
+    match soon("a command", session.submit(create_bucket(name)))
         .await
         .unwrap()
     {

@@ -15,7 +15,7 @@ use crate::peers::cluster::{Cluster, LIMIT, create, exists, soon};
 const GLANCE: Duration = Duration::from_millis(20);
 
 async fn done(session: &Session, command: Command) {
-    let outcome = soon("a command", session.execute(command)).await.unwrap();
+    let outcome = soon("a command", session.submit(command)).await.unwrap();
     assert_eq!(outcome, Outcome::Done);
 }
 

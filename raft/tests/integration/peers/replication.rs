@@ -92,7 +92,7 @@ async fn slow_a_leader_that_is_cut_off_answers_nobody_and_the_others_go_on() {
         let read = soon("an answer", cluster.handle(leader).read()).await;
         assert!(matches!(read, Err(BarrierError::NoLeader { .. })), "{read:?}");
     }
-    let refused = soon("an answer", lonely.execute(create_bucket("never-heard-of"))).await;
+    let refused = soon("an answer", lonely.submit(create_bucket("never-heard-of"))).await;
     assert!(
         matches!(
             refused,
@@ -105,7 +105,7 @@ async fn slow_a_leader_that_is_cut_off_answers_nobody_and_the_others_go_on() {
     cluster.rejoin(leader);
     assert!(exists(&cluster.handle(leader), "without-it").await);
     if let Err(ExecuteError::Unknown { number }) = refused {
-        let settled = soon("a settlement", lonely.settled(number)).await;
+        let settled = soon("a settlement", lonely.outcome_of(number)).await;
         let happened = exists(&cluster.handle(others[0]), "never-heard-of").await;
         match settled {
             Some(Outcome::Cancelled) => assert!(!happened),
@@ -125,7 +125,7 @@ async fn slow_isolated_leader_fails_pending_commands_in_time() {
     // More than the leader proposes at once: some are accepted, some wait behind them.
     let commands = (0..1000).map(|number| {
         let session = session.clone();
-        async move { session.execute(create_bucket(&format!("bucket-{number}"))).await }
+        async move { session.submit(create_bucket(&format!("bucket-{number}"))).await }
     });
     let limit = std::time::Duration::from_secs(20);
     let answers = tokio::time::timeout(limit, futures_util::future::join_all(commands)).await;
@@ -136,7 +136,7 @@ async fn slow_isolated_leader_fails_pending_commands_in_time() {
         let happened = match answer {
             Err(ExecuteError::Unknown { number }) => {
                 unknown += 1;
-                match soon("a settlement", session.settled(number)).await {
+                match soon("a settlement", session.outcome_of(number)).await {
                     Some(Outcome::BucketCreated(_)) => true,
                     Some(Outcome::Cancelled) => false,
                     other => panic!("{other:?}"),
@@ -173,7 +173,7 @@ async fn flood(cluster: &Cluster, number: usize) -> usize {
         let session = session.clone();
         async move {
             session
-                .execute(create_bucket(&format!("flood-{number}-{count}")))
+                .submit(create_bucket(&format!("flood-{number}-{count}")))
                 .await
         }
     });
@@ -218,7 +218,7 @@ async fn slow_commands_apply_exactly_once_over_flaky_links() {
                 while !done.load(Ordering::Relaxed) {
                     let bucket = format!("writer-{writer}-{round}");
                     round += 1;
-                    match soon("a command", session.execute(create_bucket(&bucket))).await {
+                    match soon("a command", session.submit(create_bucket(&bucket))).await {
                         Ok(Outcome::BucketCreated(_)) => acknowledged.push(bucket),
                         // A second application of one command would find the bucket there.
                         Ok(other) => panic!("{bucket}: {other:?}"),
@@ -333,7 +333,7 @@ async fn slow_follower_cut_off_from_the_log_responds_in_time() {
     }
     let answer = tokio::time::timeout(
         std::time::Duration::from_secs(30),
-        session.execute(create_bucket("applied-elsewhere")),
+        session.submit(create_bucket("applied-elsewhere")),
     );
     let answer = answer.await.expect("an answer although the log does not arrive");
     assert!(matches!(answer, Err(ExecuteError::Unknown { .. })), "{answer:?}");
@@ -341,7 +341,7 @@ async fn slow_follower_cut_off_from_the_log_responds_in_time() {
     let Err(ExecuteError::Unknown { number }) = answer else {
         return;
     };
-    let settled = soon("a settlement", session.settled(number)).await;
+    let settled = soon("a settlement", session.outcome_of(number)).await;
     assert!(matches!(settled, Some(Outcome::BucketCreated(_))), "{settled:?}");
     cluster.assert_equal_states().await;
 }
