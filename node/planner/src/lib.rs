@@ -5,7 +5,6 @@
 //! the executor's actions. The crate must not use I/O, clocks, randomness or configuration.
 
 mod collect;
-mod compat;
 mod failure_domain;
 mod health;
 mod placement;
@@ -20,7 +19,6 @@ mod testing;
 pub use collect::{
     CollectPlan, Held, Horizon, ReleaseStep, Sighting, held_releases, plan_garbage, plan_release,
 };
-pub use compat::Domain;
 #[doc(hidden)]
 pub use failure_domain::FailureDomain;
 pub use health::{Availability, Health};

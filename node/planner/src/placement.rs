@@ -3,8 +3,8 @@
 use raft_types::BackendId;
 use raft_types::records::{BackendState, Coding};
 
+use crate::FailureDomain;
 use crate::health::Availability;
-use crate::{Domain, FailureDomain};
 
 /// Which backend a new replica goes to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub struct Candidate {
     /// Its place in the settings.
     pub rank: u32,
     /// Its failure domain.
-    pub domain: Domain,
+    pub domain: FailureDomain,
     /// Bytes stored on the backend, including unreferenced data that is not deleted yet.
     pub used: u64,
     /// Bytes that it may hold.
@@ -74,23 +74,17 @@ impl Candidate {
             state: BackendState::Active,
             availability: Availability::Up,
             rank: backend.0,
-            domain: Domain(backend.0),
+            domain: FailureDomain::single_machine(backend.0),
             used: 0,
             quota: None,
             max_put: u64::MAX,
         }
     }
 
-    /// Its zone and machine.
-    #[doc(hidden)]
-    pub fn failure_domain(&self) -> FailureDomain {
-        self.domain.into()
-    }
-
     /// Whether it holds an extra copy of every blob, instead of ordinary replicas and shards.
     #[doc(hidden)]
     pub fn is_offsite(&self) -> bool {
-        self.failure_domain() == FailureDomain::OFFSITE
+        self.domain == FailureDomain::OFFSITE
     }
 
     /// Whether so many more bytes stay within its quota.
@@ -131,11 +125,10 @@ pub fn place(candidates: &[Candidate], placement: &Placement<'_>) -> Vec<Backend
 }
 
 /// Whether k+m shards fit on distinct backends with at most m per failure domain. `domains` has one item per backend.
-pub fn fits_coding(domains: impl IntoIterator<Item = Domain>, coding: Coding) -> bool {
+pub fn fits_coding(domains: impl IntoIterator<Item = FailureDomain>, coding: Coding) -> bool {
     let parity = usize::from(coding.parity);
     let mut zones: Vec<_> = domains
         .into_iter()
-        .map(FailureDomain::from)
         .filter(|domain| *domain != FailureDomain::OFFSITE)
         .map(|domain| domain.zone)
         .collect();
@@ -164,7 +157,7 @@ fn best(candidates: &[Candidate], placement: &Placement<'_>, chosen: &[BackendId
             (
                 placement.longest_put > candidate.max_put,
                 placement.precedence == Precedence::Health && candidate.availability != Availability::Up,
-                candidate.failure_domain().neighbours(holders),
+                candidate.domain.neighbours(holders),
                 candidate.availability,
                 load,
                 candidate.rank,

@@ -110,7 +110,7 @@ impl Demand {
         for target in vacant {
             let in_domain = holding
                 .iter()
-                .filter(|other| other.failure_domain().zone == target.failure_domain().zone)
+                .filter(|other| other.domain.zone == target.domain.zone)
                 .count();
             if coding.is_none_or(|coding| in_domain < usize::from(coding.parity)) {
                 targets.insert(target.backend);

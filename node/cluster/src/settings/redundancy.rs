@@ -124,7 +124,7 @@ fn tolerance(
         strategy: settings.routing,
         backends: located
             .map(|(rank, domain)| Candidate {
-                domain: domain.into(),
+                domain,
                 ..Candidate::new(BackendId(rank))
             })
             .collect(),

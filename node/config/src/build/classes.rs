@@ -1,7 +1,7 @@
 //! Storage classes, and whether the backends can satisfy them.
 
 use node_common::{ClassDefinition, ClassSettings};
-use node_planner::{Domain, fits_coding};
+use node_planner::{FailureDomain, fits_coding};
 use raft_types::BucketName;
 use raft_types::records::{Coding, StorageClass};
 
@@ -150,14 +150,16 @@ fn check_backends(
 }
 
 /// One failure domain for each backend, numbered by its first member.
-fn domains(backends: &[&BackendSettings]) -> Vec<Domain> {
+fn domains(backends: &[&BackendSettings]) -> Vec<FailureDomain> {
     let names: Vec<_> = backends.iter().map(|backend| backend.failure_domain()).collect();
     let mut domains = Vec::new();
     for (own, name) in (0..).zip(&names) {
         let first = (0..)
             .zip(&names)
             .find(|(_, other)| name.is_some() && *other == name);
-        domains.push(Domain(first.map_or(own, |(first, _)| first)));
+        domains.push(FailureDomain::single_machine(
+            first.map_or(own, |(first, _)| first),
+        ));
     }
     domains
 }

@@ -6,7 +6,7 @@ use raft_types::{BackendId, BucketId};
 use super::shards::{coding_of, index_of};
 use super::tests::Case;
 use super::*;
-use crate::{Availability, Domain, FailureDomain, RoutingStrategy};
+use crate::{Availability, FailureDomain, RoutingStrategy};
 
 /// One blob under a class that can change.
 #[derive(Debug)]
@@ -176,7 +176,7 @@ fn rebalancing_keeps_shards_apart() {
         quota: None,
     });
     for (domain, moves) in [(5, true), (0, true), (1, false)] {
-        cluster.policy.backends[5].domain = Domain(domain);
+        cluster.policy.backends[5].domain = FailureDomain::single_machine(domain);
         let mut balance = Balance::new(RoutingStrategy::Spread, &loads, u64::MAX);
         let chosen = balance.choose_for(cluster.goal(), &cluster.state.after, |_, _| true);
         assert_eq!(chosen.is_some(), moves, "{domain}");
@@ -222,7 +222,7 @@ fn random_changes_converge_without_losing_redundancy() {
         let mut cluster = Cluster::new(7);
         let domains = u32::from(2 + below(6));
         for candidate in &mut cluster.policy.backends {
-            candidate.domain = Domain(candidate.backend.0 % domains);
+            candidate.domain = FailureDomain::single_machine(candidate.backend.0 % domains);
         }
         cluster.settle();
         for _ in 0..12 {
@@ -293,7 +293,7 @@ fn replicas_spread_over_zones_and_then_machines() {
     cluster.set_coding(1, 2);
     let places = [(0, 0), (0, 0), (0, 0), (0, 3), (0, 3), (5, 5)];
     for (candidate, (zone, machine)) in cluster.policy.backends.iter_mut().zip(places) {
-        candidate.domain = FailureDomain { zone, machine }.into();
+        candidate.domain = FailureDomain { zone, machine };
     }
     cluster.settle();
     assert_eq!(cluster.holders(), [0, 5, 3]);
@@ -302,7 +302,7 @@ fn replicas_spread_over_zones_and_then_machines() {
 #[test]
 fn offsite_copy_survives_every_change_of_coding() {
     let mut cluster = Cluster::encoded(6);
-    cluster.policy.backends[5].domain = FailureDomain::OFFSITE.into();
+    cluster.policy.backends[5].domain = FailureDomain::OFFSITE;
     for (data, parity) in [(3, 2), (1, 1), (2, 1), (1, 0)] {
         cluster.set_coding(data, parity);
         cluster.settle();
@@ -317,7 +317,7 @@ fn offsite_copy_survives_every_change_of_coding() {
 fn offsite_outage_does_not_hold_up_repair() {
     let mut cluster = Cluster::new(5);
     cluster.set_coding(1, 2);
-    cluster.policy.backends[4].domain = FailureDomain::OFFSITE.into();
+    cluster.policy.backends[4].domain = FailureDomain::OFFSITE;
     cluster.take_away(4);
     cluster.policy.backends[0].state = BackendState::Draining;
     cluster.settle();

@@ -8,7 +8,7 @@ use raft_types::{BackendId, BucketId};
 
 use super::shards::{ShardSet, codings, has_shards};
 use super::{Findings, Hold, Policies, Policy, Preview};
-use crate::{Domain, FailureDomain, fits_coding};
+use crate::{FailureDomain, fits_coding};
 
 /// The erasure coding of a storage class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl<'a> Goal<'a> {
 
     /// Whether the active backends have enough failure domains. Ignores health, so an outage decodes nothing.
     pub(super) fn fits(self, coding: Coding) -> bool {
-        fits_coding(self.active_domains().map(Domain::from), coding)
+        fits_coding(self.active_domains(), coding)
     }
 
     /// Like [`fits`](Self::fits), but also counts the backends that are being attached.
@@ -164,7 +164,7 @@ impl<'a> Goal<'a> {
         let backends = self.policy.backends.iter();
         backends
             .filter(|backend| backend.state == BackendState::Active && !backend.is_offsite())
-            .map(|backend| backend.failure_domain())
+            .map(|backend| backend.domain)
     }
 }
 

@@ -140,7 +140,7 @@ impl Policy {
             .filter_map(|other| self.backend(other))
             .map(Candidate::failure_domain);
         self.backend(backend)
-            .map_or((0, 0), |found| found.failure_domain().neighbours(others))
+            .map_or((0, 0), |found| found.domain.neighbours(others))
     }
 
     /// Whether one of `others` is in the zone of `backend`, and whether one is on its machine.
@@ -179,7 +179,7 @@ impl Policy {
     }
 
     pub(super) fn zone(&self, backend: BackendId) -> Option<u32> {
-        self.backend(backend).map(|found| found.failure_domain().zone)
+        self.backend(backend).map(|found| found.domain.zone)
     }
 
     fn backend(&self, backend: BackendId) -> Option<&Candidate> {

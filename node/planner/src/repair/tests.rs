@@ -5,7 +5,7 @@ use raft_types::{Attempt, AttemptAddress, BackendId, BucketId, EpochId, Incarnat
 
 use super::step::DEAD_ATTEMPTS;
 use super::*;
-use crate::{Availability, Candidate, Domain, RoutingStrategy};
+use crate::{Availability, Candidate, FailureDomain, RoutingStrategy};
 
 /// One blob, and an executor for which everything succeeds but reading what is damaged.
 #[derive(Clone, Debug)]
@@ -214,7 +214,7 @@ fn suspects_stay_without_a_healthy_replica() {
 fn copies_of_one_domain_part_once_another_can_be_had() {
     let mut case = Case::new(2, 4, &[(0, Present), (1, Present)]);
     for backend in &mut case.policy.backends[..3] {
-        backend.domain = Domain(0);
+        backend.domain = FailureDomain::single_machine(0);
     }
     case.policy.backends[3].availability = Availability::Down;
     assert_eq!(case.run(), NOTHING);
@@ -239,7 +239,7 @@ fn from_every_state_the_steps_come_to_rest_and_lose_nothing() {
             let backend = &mut case.policy.backends[index as usize];
             match digit / 5 {
                 0 => {}
-                1 => backend.domain = Domain(0),
+                1 => backend.domain = FailureDomain::single_machine(0),
                 2 => backend.state = BackendState::Draining,
                 3 => backend.availability = Availability::Down,
                 _ => {

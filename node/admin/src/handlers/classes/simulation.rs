@@ -191,7 +191,7 @@ impl<'a> Simulation<'a> {
                 .backends
                 .iter()
                 .find(|candidate| candidate.backend == backend);
-            found.map(|candidate| candidate.failure_domain().zone)
+            found.map(|candidate| candidate.domain.zone)
         };
         let is_up = |backend: BackendId| domain_of(backend).is_some() && !policy.away.contains(&backend);
         let fatal = Layout::of(record).fatal_failures(is_up, domain_of);

@@ -74,7 +74,7 @@ fn free_by_domain(
         let share = backend
             .disk
             .map_or(u64::MAX, |disk| disk.usable / sharing.max(1) as u64);
-        let free = domains.entry(backend.candidate().failure_domain()).or_default();
+        let free = domains.entry(backend.candidate().domain).or_default();
         let limits = [backend.room(), ingress_left.get(&backend.id).copied()];
         *free = free.saturating_add(limits.into_iter().flatten().min()?.min(share));
     }

@@ -35,7 +35,7 @@ pub(super) fn goals_for(
     for (candidate, row) in candidates.iter_mut().zip(&rows) {
         candidate.domain = settings
             .locate(&row.name)
-            .map_or(candidate.domain, |(_, domain)| domain.into());
+            .map_or(candidate.domain, |(_, domain)| domain);
     }
     let mut goals = Goals::new(Policies {
         default: default_policy(backends, settings, candidates, &rows, is_backed_off),

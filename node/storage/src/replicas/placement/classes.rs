@@ -96,9 +96,7 @@ pub(crate) fn spans_domains<'a>(
     factor: usize,
 ) -> bool {
     let writable = candidates.filter(|candidate| candidate.takes(bytes));
-    let mut domains: Vec<_> = writable
-        .map(|candidate| candidate.failure_domain().zone)
-        .collect();
+    let mut domains: Vec<_> = writable.map(|candidate| candidate.domain.zone).collect();
     domains.sort_unstable();
     domains.dedup();
     domains.len() >= factor

@@ -106,7 +106,7 @@ impl DiskOrder {
 
 #[cfg(test)]
 mod tests {
-    use node_planner::{Domain, Placement};
+    use node_planner::{FailureDomain, Placement};
 
     use super::*;
 
@@ -119,7 +119,7 @@ mod tests {
         });
         let weights = DiskWeights(ids.into_iter().zip(spaces).collect());
         let candidates = ids.map(|id| Candidate {
-            domain: Domain(domains[id.0 as usize]),
+            domain: FailureDomain::single_machine(domains[id.0 as usize]),
             ..Candidate::new(id)
         });
         let placement = Placement {

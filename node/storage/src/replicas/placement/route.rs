@@ -83,8 +83,8 @@ pub struct WriteRoute {
 /// Selects one level of a candidate's failure domain: [`ZONE`] or [`MACHINE`].
 type Level = fn(&Candidate) -> u32;
 
-const ZONE: Level = |candidate| candidate.failure_domain().zone;
-const MACHINE: Level = |candidate| candidate.failure_domain().machine;
+const ZONE: Level = |candidate| candidate.domain.zone;
+const MACHINE: Level = |candidate| candidate.domain.machine;
 
 /// The cluster's settings with the factor of a bucket or class.
 fn with_factor(mut replication: ReplicationSettings, factor: Option<u32>) -> ReplicationSettings {

@@ -161,7 +161,7 @@ impl BackendView {
                 .location
                 .map_or(Availability::Down, |_| self.condition.writes),
             rank,
-            domain: domain.into(),
+            domain,
             used: self.used(),
             quota: lower(self.quota, self.disk_limit()),
             max_put: self.max_put,
