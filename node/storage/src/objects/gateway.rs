@@ -30,7 +30,7 @@ use super::permissions::granted::Access;
 use super::permissions::owners::Owners;
 use super::reads::body::ObjectBody;
 use super::reads::read::ObjectHandle;
-use super::reads::successive::ReadAheadTable;
+use super::reads::read_ahead::ReadAheadTable;
 use super::writes::lock_clock::LockClock;
 use crate::keys::BucketKeys;
 use crate::metadata::{Barrier, Metadata, RequestView};

@@ -1,7 +1,7 @@
 //! The connections that encoding, decoding and small copies may hold on backends with `max_connections`.
 //!
 //! Encoding or decoding advances only while all of its requests are open. Tasks that each opened some of theirs would deadlock,
-//! so a task reserves all of them first. Ranges that are read ahead and blobs that are sent in parallel use the same
+//! so a task reserves all of them first. Parallel ranges and the blobs of cut PUTs use the same
 //! share, and never wait for it.
 
 use std::collections::BTreeMap;

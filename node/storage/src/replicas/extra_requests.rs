@@ -1,10 +1,10 @@
-//! The one rule for requests that only buy time: parallel ranges, read-ahead, cut bodies and hedged puts (ADR 77).
+//! The one rule for requests that only buy time: parallel ranges, read-ahead, cut PUTs and hedged puts (ADR 77).
 //!
 //! Such a request goes only to a provider, only while none of its budgets is tight, and only within a small share of
 //! each budget. Its memory is spare body memory, which the caller takes without waiting. A refusal is never an error:
 //! the caller continues with one request at a time.
 //!
-//! Bytes that are read ahead are debited when their get starts, and refunded as the client takes them. So the share
+//! The bytes of ranges and blocks are debited when their get starts, and refunded as the client takes them. So the share
 //! pays only for bytes that were fetched in vain, and covers those in flight even if every client disconnects.
 
 use std::sync::Arc;

@@ -6,4 +6,5 @@ pub(super) mod find;
 pub(super) mod list;
 pub(super) mod past;
 pub(super) mod read;
-pub(super) mod successive;
+pub(super) mod read_ahead;
+mod source;

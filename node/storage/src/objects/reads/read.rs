@@ -7,8 +7,9 @@ use api_s3::port::{ByteRange, Caller, Error, FindObject, Found, Intent, ObjectDe
 use raft_types::records::{BlobRecord, ObjectRecord};
 use raft_types::{BlobId, BucketId, ObjectKey};
 
-use super::body::{ContentSource, ObjectBody, decoding_memory, source_memory};
+use super::body::{ObjectBody, decoding_memory, source_memory};
 use super::find::{AuthorizedVersion, VersionLookup, VersionQuery};
+use super::source::ContentSource;
 use crate::metadata::RequestView;
 use crate::objects::encryption::customer_key::{self, ContentKey, Decryptor};
 use crate::objects::encryption::rewrite::StoredBody;

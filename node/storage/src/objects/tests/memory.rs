@@ -259,7 +259,7 @@ async fn paused_bodies_keep_their_floors_and_borrow_again() {
 }
 
 #[tokio::test]
-async fn a_pause_takes_back_what_was_decrypted_ahead() {
+async fn a_pause_empties_the_decrypt_pipeline() {
     let budget = BodyBudget::new(BodyMemory::new(256 << 20));
     let world = World::with(Options {
         budget: budget.clone(),

@@ -55,7 +55,7 @@ impl CheckedBody {
         Ok(opened)
     }
 
-    /// Reads with one small get at a time, so that neither this node nor the disk's reads ahead.
+    /// Reads with one small get at a time, so that neither this node nor the disk's node buffers later bytes.
     pub(crate) fn stepwise(backend: Arc<dyn Backend>, key: BackendKey, stored: u64, expected: Crc64) -> Self {
         let name = Arc::clone(backend.name());
         let source = key.clone();

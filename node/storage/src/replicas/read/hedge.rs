@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 const REQUESTS_PER_HEDGE: u32 = 20;
 /// Hedges that can be saved up.
 const BURST: u32 = 20;
-/// A get that is read ahead shares the link with its neighbours, so it is hedged this many times later.
+/// A parallel range or a read-ahead block shares the link with its neighbours, so it is hedged this many times later.
 const STALL_FACTOR: u32 = 4;
 /// Response times that are kept of each backend.
 const WINDOW: usize = 256;

@@ -29,6 +29,11 @@ pub struct PieceRead {
 }
 
 impl PieceRead {
+    /// The number of plaintext bytes to read.
+    pub(crate) fn length(&self) -> u64 {
+        self.range.end - self.range.start
+    }
+
     /// The memory that shards and compression may need in addition to a read of a whole, uncompressed replica.
     pub(crate) fn decoding_memory(&self) -> u64 {
         // A compressed frame is collected whole and decompressed while the one before it is sent.

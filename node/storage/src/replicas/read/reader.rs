@@ -107,7 +107,7 @@ pub struct PieceStream {
     retries: RetryAllowance,
     stepwise: StepwiseState,
     recording: Recording,
-    /// Set if the piece is a range that is read before its turn.
+    /// Set if the piece is a parallel range or a read-ahead block.
     claim: Option<ClaimSignal>,
     /// How long the read has waited for the bodies of whole replicas.
     stall: StallTimer,
@@ -164,7 +164,7 @@ struct ReplicaSource {
     /// Stored bytes that have been received but not decoded yet.
     buffered: Bytes,
     sent_at: Instant,
-    /// Whether the connection may have been idle: it has returned a chunk, or was opened ahead of the read.
+    /// Whether the connection may have been idle: it has returned a chunk, or was prefetched.
     may_have_idled: bool,
     /// Whether the get may be closed after any chunk. Fixed when it is sent, because its range depends on this.
     can_step: bool,

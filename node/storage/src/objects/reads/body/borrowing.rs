@@ -1,4 +1,4 @@
-//! A download that reads ahead only while it has a loan (ADR 73).
+//! A download from disks that buffers, prefetches and pipelines its decryption only while it has a loan (ADR 73).
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -9,8 +9,8 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-use super::Reading;
-use super::decrypt_ahead::DecryptAhead;
+use super::decrypt_pipeline::DecryptPipeline;
+use super::reading::Reading;
 use crate::replicas::MemoryLoan;
 
 /// Without a loan, the connection gets slices of this size. It queues 16 at most, which span two default chunks.
@@ -19,9 +19,10 @@ const FLOOR_SLICE: usize = 4 << 10;
 /// Interval between checks of a download that is waiting for a disk.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The bytes that the connection has not taken are those of `unsent`, `pipeline` and `reading`, in that order.
 struct Download {
     reading: Reading,
-    decrypted: DecryptAhead,
+    pipeline: DecryptPipeline,
     loan: MemoryLoan,
     /// Whether a task runs [`watch`].
     is_watched: bool,
@@ -40,7 +41,7 @@ pub(super) fn start(
 ) -> BoxStream<'static, Result<Bytes, Error>> {
     let download = Arc::new(Mutex::new(Download {
         reading,
-        decrypted: DecryptAhead::default(),
+        pipeline: DecryptPipeline::default(),
         loan,
         is_watched: false,
         unsent: Bytes::new(),
@@ -87,7 +88,7 @@ impl Download {
         let has_loan = self.loan.is_held();
         if self.unsent.is_empty() {
             self.reading.is_stepwise = !has_loan;
-            let Some(bytes) = self.decrypted.next(&mut self.reading, &self.loan).await? else {
+            let Some(bytes) = self.pipeline.next(&mut self.reading, &self.loan).await? else {
                 return Ok(None);
             };
             self.unsent = bytes;
@@ -105,18 +106,10 @@ impl Download {
         if !left.is_zero() {
             return Some(left);
         }
-        if !self.decrypted.try_rewind(&mut self.reading) {
+        if !self.pipeline.try_rewind(&mut self.reading) {
             return Some(CHECK_INTERVAL);
         }
-        let Reading {
-            source,
-            ahead,
-            pieces,
-            ..
-        } = &mut self.reading;
-        while let Some(opened) = ahead.pop_back_if(|opened| source.reader.can_step(&opened.piece)) {
-            pieces.push_front(opened.piece);
-        }
+        self.reading.cancel_prefetches();
         self.loan.repay();
         None
     }

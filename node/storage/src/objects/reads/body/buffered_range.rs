@@ -1,4 +1,4 @@
-//! A range that a task reads into memory before its turn.
+//! One parallel range, which a task reads into memory before its turn.
 //!
 //! The task ends its get at the provider's pace, whatever the client does, so it never holds an idle connection. When
 //! the download claims the range, the task stops after the next chunk, and hands over its chunks and its stream.
@@ -27,7 +27,7 @@ use crate::replicas::{ClaimSignal, ExtraDebit, PieceRead, PieceStream, ReadError
 /// How often a complete range checks whether another request lacks memory. Such a request waits for 5 s.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What one range holds while it is read ahead.
+/// What one range holds before its turn.
 pub(super) struct RangeReservation {
     pub(super) memory: Taken,
     /// `None` if the provider's connections are unlimited.
@@ -44,7 +44,7 @@ pub(super) struct RecallPolicy {
 
 /// Dropping it cancels the get.
 pub(super) struct BufferedRange {
-    piece: PieceRead,
+    pub(super) piece: PieceRead,
     task: JoinSet<Fetched>,
     unclaimed: watch::Sender<()>,
     debit: ExtraDebit,
@@ -82,7 +82,7 @@ impl BufferedRange {
         recall: RecallPolicy,
     ) -> Self {
         let (unclaimed, claim) = ClaimSignal::new();
-        let length = piece.range.end - piece.range.start;
+        let length = piece.length();
         let is_encrypted = piece.content.frame.sealing.is_some();
         let work: BoxFuture<'static, Fetched> = Box::pin(async move {
             let Ok(stream) = opening.await else {
@@ -114,7 +114,7 @@ impl BufferedRange {
         rest.range.start += chunks.queue.iter().map(|chunk| chunk.len() as u64).sum::<u64>();
         if stream.is_some() {
             // The client sets the pace for the rest, as it does without ranges.
-            self.debit.refund_bytes(rest.range.end - rest.range.start);
+            self.debit.refund_bytes(rest.length());
         }
         chunks.debit = Some(self.debit);
         let remainder = match stream {

@@ -6,11 +6,10 @@
 //! - Slow client: the probe is over, and the client has set the pace so far. The rest of each blob is one get.
 //! - Parallel: the client was faster. Each range that starts within four ranges of it is read into memory.
 //! - Off: the read is short, is not a client's, starts on a disk or uses the cache. Or a budget has refused a
-//!   range while none was ahead, or a range has failed or has given up its memory.
+//!   range while none was started, or a range has failed or has given up its memory.
 //!
 //! # Invariant
-//! The bytes that the client has not received are, in order: `buffered`, `Reading::current`, `ranges`,
-//! `Reading::ahead`, `Reading::pieces` and `Reading::left`. Cuts are at chunk boundaries, so no byte is fetched twice.
+//! Cuts are at chunk boundaries, so no byte is fetched twice. The ranges wait for their turn in `Reading::started`.
 //! A range starts only with spare memory. All ranges together hold at most half of a provider's `max_connections`, so
 //! they cannot starve the gets that clients wait for.
 //!
@@ -18,7 +17,6 @@
 //! Each range is a `PieceStream`, which verifies and fails over. If it fails before its turn, its verified chunks are
 //! kept and the rest is read again in its turn. Only a failure then ends the download.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use api_s3::port::Error;
@@ -29,15 +27,15 @@ use raft_types::BackendId;
 use raft_types::records::{Counts, ReplicaState};
 use tokio::time::Instant;
 
-use super::buffered_range::{BufferedChunks, BufferedRange, RangeReservation, RecallPolicy, Remainder};
-use super::{READ_AHEAD, Reading};
+use super::buffered_range::{BufferedRange, RangeReservation, RecallPolicy, Remainder};
+use super::reading::{MAX_STARTED, Reading, StartedPiece};
 use crate::objects::errors::read_failed;
 use crate::replicas::{ExtraDebit, PieceRead};
 
 /// Ranges that the first get covers. By default that is 8 MiB, which most clients use as their part size.
 const FIRST_GET: u64 = 2;
 
-/// Ranges that are read ahead of the client.
+/// A range starts once it is within this many ranges of the client.
 const WINDOW: u64 = 4;
 
 /// A shorter read, in ranges, would gain too little for its extra requests.
@@ -52,6 +50,7 @@ enum Phase {
     Parallel,
 }
 
+/// Decides whether and where a read is divided into ranges.
 #[derive(Default)]
 pub(super) struct ParallelRanges {
     phase: Phase,
@@ -63,12 +62,6 @@ pub(super) struct ParallelRanges {
     waits: Waits,
     /// Created with the first range.
     recall: Option<RecallPolicy>,
-    /// The chunks that the current range had read before its turn.
-    pub(super) buffered: BufferedChunks,
-    ranges: VecDeque<BufferedRange>,
-    /// Whether the next piece was cut off or left unopened for ranges. A serial read would not wait for it, so that wait
-    /// must not grow `Reading::window`.
-    pub(super) holds_back_piece: bool,
 }
 
 /// How the time since the first chunk divides between the two sides of a download.
@@ -135,7 +128,7 @@ impl Reading {
     /// Starts the probe if a read of `length` bytes qualifies.
     pub(super) fn allow_parallel(&mut self, length: u64) {
         let sizes = self.source.reader.backends.extra_requests().sizes();
-        let range = sizes.range.next_multiple_of(self.chunk().max(1));
+        let range = sizes.range.next_multiple_of(self.unopened.longest_chunk().max(1));
         if length >= SHORTEST_READ * range && self.source.is_for_client() && !self.uses_cache {
             self.parallel.phase = Phase::Probing;
             self.parallel.range = range;
@@ -162,17 +155,19 @@ impl Reading {
 
     fn is_window_open(&self) -> bool {
         let parallel = &self.parallel;
-        if parallel.phase != Phase::Parallel || !self.ahead.is_empty() {
+        let has_prefetched = matches!(self.started.back(), Some(StartedPiece::Prefetched(_)));
+        if parallel.phase != Phase::Parallel || has_prefetched {
             return false;
         }
-        let in_pieces: u64 = self
-            .pieces
-            .iter()
-            .map(|piece| piece.range.end - piece.range.start)
-            .sum();
-        let unopened = in_pieces + (self.left.end - self.left.start);
-        let ahead_of_client = parallel.length.saturating_sub(parallel.delivered + unopened);
-        ahead_of_client <= WINDOW * parallel.range && parallel.ranges.len() < READ_AHEAD.1
+        let in_flight = parallel
+            .length
+            .saturating_sub(parallel.delivered + self.unopened.length());
+        in_flight <= WINDOW * parallel.range && self.started.len() < MAX_STARTED
+    }
+
+    /// Whether a range holds memory or a debit that it will return, so that a refused one may fit later.
+    fn holds_ranges(&self) -> bool {
+        !self.started.is_empty() || !self.current.buffered.is_empty()
     }
 
     /// Starts the first range of the next piece, and returns whether it could.
@@ -180,24 +175,29 @@ impl Reading {
         let Some((provider, reservation)) = self.reserve_range() else {
             return false;
         };
-        let Some(end) = self.pieces.front().map(|piece| self.parallel.end_of_range(piece)) else {
+        let Some(end) = self
+            .unopened
+            .pieces
+            .front()
+            .map(|piece| self.parallel.end_of_range(piece))
+        else {
             return false;
         };
         let Some(debit) = self.debit_range(end, provider) else {
-            // Ranges ahead are refunded as the client takes them, so a smaller window may still fit.
-            if self.parallel.ranges.is_empty() && self.parallel.buffered.is_empty() {
+            // Started ranges are refunded as the client takes them, so a smaller window may still fit.
+            if !self.holds_ranges() {
                 self.parallel.phase = Phase::Off;
             }
             return false;
         };
-        self.cut_next_piece(end);
-        let Some(piece) = self.pieces.pop_front() else {
+        self.unopened.split_first(end);
+        let Some(piece) = self.unopened.pieces.pop_front() else {
             return false;
         };
-        // In its turn, the range may use every replica: see `claim_range` and `find_again`.
+        // In its turn, the range may use every replica: see `claim_range` and `find_new_replicas`.
         let mut early = piece.clone();
         self.source.reader.restrict_failover(&mut early, provider);
-        let opening = self.begin(early);
+        let opening = self.open_piece(early);
         let share = &self.source.budget.share.memory;
         let length = self.parallel.length;
         let recall = self
@@ -205,13 +205,13 @@ impl Reading {
             .recall
             .get_or_insert_with(|| RecallPolicy::new(share.clone(), length));
         let range = BufferedRange::start(piece, opening, reservation, debit, recall.clone());
-        self.parallel.ranges.push_back(range);
+        self.started.push_back(StartedPiece::Range(range));
         true
     }
 
     /// Debits the bytes of the next piece up to `end`, and a get if the piece must be cut there.
     fn debit_range(&self, end: u64, provider: BackendId) -> Option<ExtraDebit> {
-        let range = &self.pieces.front()?.range;
+        let range = &self.unopened.pieces.front()?.range;
         let extra = Counts {
             get: u64::from(end < range.end),
             egress: end - range.start,
@@ -220,13 +220,13 @@ impl Reading {
         self.source.reader.backends.debit_extra(provider, extra)
     }
 
-    /// The provider of the next piece and the resources for its first range, if it may be read ahead now.
+    /// The provider of the next piece and the resources for its first range, if it may start now.
     fn reserve_range(&self) -> Option<(BackendId, RangeReservation)> {
-        let piece = self.pieces.front()?;
+        let piece = self.unopened.pieces.front()?;
         let reader = &self.source.reader;
         let provider = reader.provider_for_ranges(piece)?;
         let length = self.parallel.end_of_range(piece) - piece.range.start;
-        let needed = length + 2 * self.chunk() + budget::streamed_get();
+        let needed = length + 2 * self.unopened.longest_chunk() + budget::streamed_get();
         let memory = self.source.budget.take_spare_of_all(needed)?;
         let connection = reader.backends.try_reserve_connection(provider).ok()?;
         Some((provider, RangeReservation { memory, connection }))
@@ -249,10 +249,10 @@ impl Reading {
     pub(super) fn cut_for_probe(&mut self) {
         if self.parallel.phase == Phase::Probing
             && let Some(provider) = self.expected_provider()
-            && let Some(piece) = self.pieces.front()
+            && let Some(piece) = self.unopened.pieces.front()
         {
             // A piece that the budget cannot pay for must be refused before its first byte, not in the middle.
-            let whole = cost(Operation::Get, piece.range.end - piece.range.start);
+            let whole = cost(Operation::Get, piece.length());
             let bytes = FIRST_GET * self.parallel.range - self.parallel.delivered;
             let end = self.parallel.end_of_get(piece, bytes);
             let backends = &self.source.reader.backends;
@@ -261,54 +261,40 @@ impl Reading {
             }
             // The bytes are the same as without the cut.
             if backends.admit_extra(provider, cost(Operation::Get, 0)) {
-                self.cut_next_piece(end);
-                self.parallel.holds_back_piece = true;
+                self.unopened.split_first(end);
+                self.prefetch_window.note_held_back();
             } else {
                 self.parallel.phase = Phase::Off;
             }
         }
     }
 
-    /// Splits the next piece at `end`, if that is within it.
-    fn cut_next_piece(&mut self, end: u64) {
-        let Some(rest) = self.pieces.front_mut().filter(|piece| end < piece.range.end) else {
-            return;
-        };
-        let mut first = rest.clone();
-        first.range.end = end;
-        rest.range.start = end;
-        self.pieces.push_front(first);
-    }
-
-    /// Makes the next range the current piece, and returns whether there was one.
-    pub(super) async fn claim_range(&mut self) -> Result<bool, Error> {
-        let Some(range) = self.parallel.ranges.pop_front() else {
-            return Ok(false);
-        };
+    /// Makes a range the current piece. Opens the rest again if the range has failed or given up its memory.
+    pub(super) async fn claim_range(&mut self, range: BufferedRange) -> Result<(), Error> {
         let (chunks, remainder) = range.claim().await?;
-        self.parallel.buffered = chunks;
-        self.current = match remainder {
+        self.current.buffered = chunks;
+        self.current.stream = match remainder {
             Remainder::Open(stream) => Some(*stream),
             Remainder::Unopened(piece) => {
                 // Further ranges would probably be wasted too.
                 self.parallel.phase = Phase::Off;
-                let opened = self.begin(*piece).await;
+                let opened = self.open_piece(*piece).await;
                 Some(opened.map_err(|error| read_failed(&error))?)
             }
             Remainder::Nothing => None,
         };
-        Ok(true)
+        Ok(())
     }
 
     /// Lets later ranges try last the replicas that the current piece has found missing or corrupt. Otherwise each
     /// range would request and report them again.
     fn avoid_bad_replicas(&mut self) {
-        let Some(current) = &self.current else {
+        let Some(current) = &self.current.stream else {
             return;
         };
         let blob = current.blob();
         for address in current.bad_replicas() {
-            let pieces = self.pieces.iter_mut().filter(|piece| piece.blob == blob);
+            let pieces = self.unopened.pieces.iter_mut().filter(|piece| piece.blob == blob);
             for replica in pieces.flat_map(|piece| &mut piece.replicas) {
                 if replica.address() == address && replica.state == ReplicaState::Present {
                     replica.state = ReplicaState::Suspect;

@@ -1,4 +1,4 @@
-//! The read cache, hedged reads and read-ahead.
+//! The read cache, hedged reads and prefetch.
 
 use futures_util::StreamExt;
 use futures_util::future::join_all;

@@ -5,7 +5,7 @@ mod failover;
 mod late;
 mod paced;
 mod parallel;
-mod successive;
+mod read_ahead;
 
 use std::time::Duration;
 

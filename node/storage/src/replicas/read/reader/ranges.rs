@@ -1,4 +1,4 @@
-//! Support for reading the ranges of a blob in parallel.
+//! Support for parallel ranges and read-ahead blocks, which are read before a client waits for them.
 
 use node_backend::request_clock::RequestClock;
 use raft_types::address::AttemptAddress;
@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use super::{BlobReader, PieceStream};
 use crate::replicas::read::pieces::PieceRead;
 
-/// Signals that the client has begun to wait for a range that is read ahead.
+/// Signals that the client has begun to wait for a parallel range or a read-ahead block.
 #[derive(Debug, Clone)]
 pub(crate) struct ClaimSignal(watch::Receiver<()>);
 
@@ -43,7 +43,7 @@ impl BlobReader {
         self.backends.allows_extra(best).then_some(best)
     }
 
-    /// Removes the replicas to which a read ahead from `provider` must not fail over, such as those with a tight budget.
+    /// Removes the replicas to which a range or block from `provider` must not fail over, such as those with a tight budget.
     pub(crate) fn restrict_failover(&self, piece: &mut PieceRead, provider: BackendId) {
         piece
             .replicas
@@ -59,7 +59,7 @@ impl PieceStream {
         self
     }
 
-    /// Runs `hedge`. If this stream is read ahead, first waits for the claim, and until the get at `backend` has stalled.
+    /// Runs `hedge`. If this stream is a range or block, first waits for the claim, and until the get at `backend` has stalled.
     pub(super) fn defer_hedge<F: Future<Output = ()>>(
         &self,
         backend: BackendId,

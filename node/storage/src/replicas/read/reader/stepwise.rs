@@ -1,4 +1,4 @@
-//! Reads one chunk per get, so that a slow client holds no read-ahead, file or peer connection (ADR 73).
+//! Reads one chunk per get, so that a slow client holds no buffers, file or peer connection (ADR 73).
 
 use node_backend::{Taken, budget};
 use raft_types::address::AttemptAddress;

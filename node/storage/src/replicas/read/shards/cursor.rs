@@ -81,7 +81,7 @@ impl ShardCursor {
         }
     }
 
-    /// Sends the get ahead of need. Until the cursor is read, it yields its connection to any request that lacks one.
+    /// Sends the get for a prefetch. Until the cursor is read, it yields its connection to any request that lacks one.
     /// The returned channel closes when the get has a response or is preempted.
     pub(super) fn send_early(&mut self) -> oneshot::Receiver<()> {
         let (unclaimed, claim) = oneshot::channel::<()>();

@@ -24,7 +24,7 @@ const MAX_FAILURES: u32 = 8;
 
 /// A data shard is requested early if at most this many bytes precede it. That hides its latency, and its connection
 /// is not idle for long.
-const READ_AHEAD_BYTES: u64 = 32 << 20;
+const PREFETCH_BYTES: u64 = 32 << 20;
 
 /// A prefetch is not hedged, so it leaves a slower response to the read itself.
 const PREFETCH_WAIT: Duration = Duration::from_millis(250);
@@ -203,7 +203,7 @@ impl ShardStream {
             .find(|&position| self.index_at(position) == index);
         if let Some(position) = self.healthy(index).or(among_best) {
             let segment = self.direct_segment(position);
-            self.read_ahead(index + 1);
+            self.prefetch_data_shards(index + 1);
             return Ok(segment);
         }
         if best.len() < self.layout.data() {
@@ -226,8 +226,8 @@ impl ShardStream {
     }
 
     /// Requests the data shards from `first` on, up to one that has to be decoded.
-    fn read_ahead(&mut self, first: usize) {
-        let horizon = self.left.end.min(self.left.start + READ_AHEAD_BYTES);
+    fn prefetch_data_shards(&mut self, first: usize) {
+        let horizon = self.left.end.min(self.left.start + PREFETCH_BYTES);
         let mut index = first;
         while self.layout.piece(index).start < horizon
             && let Some(position) = self.healthy(index)

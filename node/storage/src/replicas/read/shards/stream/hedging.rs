@@ -100,7 +100,7 @@ impl ShardStream {
         }
         let slow = segment.cursors[segment.opened].0;
         self.candidates[slow].file.is_avoided = true;
-        // Decoding needs the memory of the shards that were requested ahead.
+        // Decoding needs the memory of the shards that were prefetched.
         self.segments.clear();
         *segment = hedge;
         Ok(())

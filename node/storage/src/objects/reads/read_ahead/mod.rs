@@ -1,4 +1,4 @@
-//! Reads ahead of a client that requests successive ranges of an object at a provider, as mounts do.
+//! Read-ahead: fetches blocks for the next requests of a client that reads successive ranges at a provider, as mounts do.
 //!
 //! A bounded table has the recent reads of each user and object (`history`). A range that continues a run starts the
 //! fetch of the aligned blocks up to a fixed window beyond it (`block`). Any range that those blocks cover is served
@@ -29,7 +29,7 @@ use tokio::time::Instant;
 
 use self::block::Block;
 use self::history::ReadHistory;
-use super::body::ContentSource;
+use super::source::ContentSource;
 use crate::metadata::RequestView;
 use crate::replicas::{BlobReader, PieceRead};
 
@@ -101,9 +101,9 @@ pub(super) async fn read(
     // Extend the window if the range continues a run.
     let is_in_run = object.lock().record(&range, horizon);
     if is_in_run {
-        let ahead = range.start..horizon.min(source.size);
-        let (ahead, _) = source.look_up(view, ahead).await.ok()?;
-        let mut planned = cut_into_blocks(&ahead, range.start, block_length);
+        let upcoming = range.start..horizon.min(source.size);
+        let (upcoming, _) = source.look_up(view, upcoming).await.ok()?;
+        let mut planned = cut_into_blocks(&upcoming, range.start, block_length);
         // This also drops a last block that the horizon has cut short.
         planned.retain(|block| block.span.end < horizon);
         object.lock().start_blocks(source, planned, range.end, window);

@@ -24,7 +24,8 @@ use tracing::Instrument;
 use super::{PlannedBlock, block_length, overlap};
 use crate::keys::BucketKeys;
 use crate::metadata::ReadGuard;
-use crate::objects::reads::body::{ContentSource, MOST_CHUNK_LOG2};
+use crate::objects::reads::body::MOST_CHUNK_LOG2;
+use crate::objects::reads::source::ContentSource;
 use crate::replicas::{BlobReader, ClaimSignal, ExtraDebit, PieceRead};
 
 /// A fetched block is dropped after this long without a read in or shortly before it.

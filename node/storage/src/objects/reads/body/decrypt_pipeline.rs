@@ -1,4 +1,4 @@
-//! Decrypts the next batch of a download in another task, while its connection sends the previous one.
+//! Pipelined decryption: decrypts the next batch of a download in another task, while its connection sends the previous one.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use node_backend::meter::charged_as_caller;
 use tokio::task::{JoinError, JoinSet};
 use tracing::Instrument;
 
-use super::Reading;
+use super::reading::Reading;
 use crate::replicas::{MemoryLoan, PieceStream};
 
 /// Takes several times longer to decrypt than a thread takes to wake.
@@ -20,7 +20,7 @@ const STARTS_AFTER: u64 = 4 << 20;
 type Batch = (PieceStream, Vec<Bytes>);
 
 #[derive(Default)]
-pub(super) struct DecryptAhead {
+pub(super) struct DecryptPipeline {
     /// At most one task, which owns the current piece while it runs.
     task: JoinSet<Batch>,
     /// Verified chunks of the current piece.
@@ -30,7 +30,7 @@ pub(super) struct DecryptAhead {
     has_lost_piece: bool,
 }
 
-impl DecryptAhead {
+impl DecryptPipeline {
     /// The next verified bytes of `reading`.
     pub(super) async fn next(
         &mut self,
@@ -50,7 +50,7 @@ impl DecryptAhead {
         self.returned += next.as_ref().map_or(0, |chunk| chunk.len() as u64);
         let may_start = |piece: &mut PieceStream| piece.can_batch(BATCH) && loan.extend(2 * BATCH as u64);
         if self.returned > STARTS_AFTER
-            && let Some(piece) = reading.current.take_if(may_start)
+            && let Some(piece) = reading.current.stream.take_if(may_start)
         {
             self.start(piece);
         }
@@ -71,7 +71,7 @@ impl DecryptAhead {
     fn accept(&mut self, joined: Result<Batch, JoinError>, reading: &mut Reading) {
         match joined {
             Ok((piece, chunks)) => {
-                reading.current = Some(piece);
+                reading.current.stream = Some(piece);
                 self.ready.extend(chunks);
             }
             Err(_) => self.has_lost_piece = true,
@@ -83,8 +83,8 @@ impl DecryptAhead {
         if let Some(joined) = self.task.try_join_next() {
             self.accept(joined, reading);
         }
-        if let Some(current) = &mut reading.current
-            && current.rewind(self.ready.len())
+        if let Some(stream) = &mut reading.current.stream
+            && stream.rewind(self.ready.len())
         {
             self.ready.clear();
         }

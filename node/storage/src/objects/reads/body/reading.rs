@@ -1,0 +1,242 @@
+//! Reads the pieces of one range of an object in order. A piece is a range of one blob.
+//!
+//! # States of a piece
+//! 1. Unopened: no get has been sent. The piece can still be split (`unopened`).
+//! 2. Started: a task has sent its get before its turn. The task either reads a *parallel range* into memory
+//!    (`parallel`), or only waits for the response, which is a *prefetch* (`prefetch`). A piece may skip this state.
+//! 3. Current: its turn has come, and `next_chunk` returns its chunks.
+//!
+//! # Invariant
+//! The bytes that have not been returned are those of `current`, `started` and `unopened`, in that order. Each byte is
+//! in exactly one of them, and pieces move only between the adjacent ends. `started` never has ranges and prefetches
+//! together: a range starts only while no piece is prefetched, and a prefetch only once every range was claimed.
+//!
+//! A caller that has a loan may take the current stream for a batch (`decrypt_pipeline`). It puts the stream back
+//! before it asks for the next chunk.
+//!
+//! # Failures
+//! - A started piece never fails the read before its turn. If it was preempted, or has failed or given up its memory,
+//!   its missing bytes are requested in its turn.
+//! - The current stream fails over between replicas. When none is left, the blob is looked up again, and a client's
+//!   download that has begun retries after a pause. Only then does the read end with an error.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+
+use api_s3::port::Error;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use raft_machine::queries;
+
+use super::buffered_range::{BufferedChunks, BufferedRange};
+use super::parallel::ParallelRanges;
+use super::prefetch::{PrefetchWindow, PrefetchedPiece};
+use super::unopened::UnopenedBytes;
+use crate::keys::KeySet;
+use crate::metadata::RequestView;
+use crate::objects::errors::{read_failed, state_fault};
+use crate::objects::reads::source::ContentSource;
+use crate::replicas::{PieceRead, PieceStream, ReadError};
+
+/// The most pieces that are started before their turn. Sixteen 8 MiB parts hide 130 ms at 1 GB/s.
+pub(super) const MAX_STARTED: usize = 16;
+
+/// One read in progress.
+pub(super) struct Reading {
+    pub(super) source: ContentSource,
+    /// A bucket's keys are deleted with it, and a running read may still need them for its later blobs.
+    keys: Arc<KeySet>,
+
+    // The unread bytes, in order.
+    pub(super) current: CurrentPiece,
+    pub(super) started: VecDeque<StartedPiece>,
+    pub(super) unopened: UnopenedBytes,
+
+    // These decide when pieces are started, and hold none.
+    pub(super) parallel: ParallelRanges,
+    pub(super) prefetch_window: PrefetchWindow,
+
+    pub(super) uses_cache: bool,
+    /// Whether each get from a disk fetches one chunk, and nothing is prefetched.
+    pub(super) is_stepwise: bool,
+    /// Whether the read has reserved only its floor.
+    pub(super) has_floor: bool,
+    /// Whether the first chunk is out, so that a failure would break the body instead of being a status.
+    has_begun: bool,
+}
+
+/// The piece whose turn it is. Both fields are empty between two pieces.
+#[derive(Default)]
+pub(super) struct CurrentPiece {
+    /// The chunks that a parallel range has read before its turn.
+    pub(super) buffered: BufferedChunks,
+    /// Continues after those chunks.
+    pub(super) stream: Option<PieceStream>,
+}
+
+/// A piece whose get was sent before its turn.
+pub(super) enum StartedPiece {
+    Range(BufferedRange),
+    Prefetched(PrefetchedPiece),
+}
+
+impl StartedPiece {
+    pub(super) fn piece(&self) -> &PieceRead {
+        match self {
+            Self::Range(range) => &range.piece,
+            Self::Prefetched(prefetched) => &prefetched.piece,
+        }
+    }
+}
+
+impl Reading {
+    /// A read of `range` of the object. No blob is looked up yet.
+    pub(super) fn new(source: ContentSource, range: Range<u64>) -> Self {
+        Self {
+            keys: source.keys.current(),
+            uses_cache: source.may_cache && source.reader.caches(range.end - range.start),
+            source,
+            current: CurrentPiece::default(),
+            started: VecDeque::new(),
+            unopened: UnopenedBytes::new(range),
+            parallel: ParallelRanges::default(),
+            prefetch_window: PrefetchWindow::default(),
+            is_stepwise: false,
+            has_floor: false,
+            has_begun: false,
+        }
+    }
+
+    /// The next verified chunk; `None` at the end of the read.
+    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        if self.parallel.is_on() {
+            Box::pin(self.next_in_parallel()).await
+        } else {
+            self.next_chunk().await
+        }
+    }
+
+    /// Returns the next chunk of the current piece, and moves on to the next piece when that one ends. It may prefetch,
+    /// but starts no parallel range.
+    pub(super) async fn next_chunk(&mut self) -> Result<Option<Bytes>, Error> {
+        loop {
+            // First the chunks that the current piece already has in memory.
+            if let Some(chunk) = self.current.buffered.pop() {
+                return Ok(Some(chunk));
+            }
+
+            // Then its stream. An error means that every known replica has failed.
+            if let Some(stream) = &mut self.current.stream {
+                stream.set_stepwise(self.is_stepwise);
+                match stream.next().await {
+                    Ok(Some(bytes)) => {
+                        self.has_begun = true;
+                        return Ok(Some(bytes));
+                    }
+                    Ok(None) => self.current.stream = None,
+                    Err(error) if self.find_new_replicas(&error).await? => {}
+                    Err(_) if Box::pin(self.retry_in_mid_body()).await => {}
+                    Err(error) => return Err(read_failed(&error)),
+                }
+                continue;
+            }
+
+            // The piece has ended, so the first started piece becomes current, or else the first unopened one.
+            match self.started.pop_front() {
+                Some(StartedPiece::Range(range)) => self.claim_range(range).await?,
+                Some(StartedPiece::Prefetched(piece)) => self.claim_prefetched(piece).await?,
+                None => {
+                    if !self.open_next().await? {
+                        return Ok(None);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Makes the first unopened piece the current one. Returns `false` at the end of the read.
+    async fn open_next(&mut self) -> Result<bool, Error> {
+        // Its get has not been sent, so the client waits for a round trip.
+        self.prefetch_window.note_turn(true);
+        self.refill().await?;
+        self.cut_for_probe();
+        let Some(piece) = self.unopened.pieces.pop_front() else {
+            return Ok(false);
+        };
+        let length = piece.length();
+        let opening = self.open_piece(piece);
+        self.prefetch(length).await?;
+        self.current.stream = Some(opening.await.map_err(|error| read_failed(&error))?);
+        Ok(true)
+    }
+
+    /// Opens a piece, through the cache if this read uses it. The future does not borrow the read, so a task can run it.
+    pub(super) fn open_piece(
+        &mut self,
+        piece: PieceRead,
+    ) -> BoxFuture<'static, Result<PieceStream, ReadError>> {
+        if !self.keys.knows(&piece.content) {
+            self.keys = self.source.keys.set_for_reading(&piece.content);
+        }
+        let reader = Arc::clone(&self.source.reader);
+        let keys = Arc::clone(self.keys.of(piece.content.bucket));
+        let uses_cache = self.uses_cache;
+        let share = self.has_floor.then(|| self.source.budget.share.clone());
+        async move {
+            let stream = if uses_cache {
+                reader.open_cached(piece, keys.opener()).await?
+            } else {
+                reader.open(piece, keys.opener())?
+            };
+            Ok(stream.reserving_from(share))
+        }
+        .boxed()
+    }
+
+    /// Looks up the next batch of blobs if no unopened piece is left.
+    pub(super) async fn refill(&mut self) -> Result<(), Error> {
+        if self.unopened.pieces.is_empty() && !self.unopened.unresolved.is_empty() {
+            let view = self.source.local_view();
+            self.look_up(&view).await?;
+        }
+        Ok(())
+    }
+
+    /// Looks up the next batch of blobs.
+    pub(super) async fn look_up(&mut self, view: &RequestView) -> Result<(), Error> {
+        let (pieces, end) = self
+            .source
+            .look_up(view, self.unopened.unresolved.clone())
+            .await?;
+        self.unopened.pieces.extend(pieces);
+        self.unopened.unresolved.start = end;
+        Ok(())
+    }
+
+    /// Gives the current stream the replicas that it has not tried, and returns whether there are any. During a long read,
+    /// the replicas known at the start may have been moved and deleted.
+    async fn find_new_replicas(&mut self, error: &ReadError) -> Result<bool, Error> {
+        let ReadError::Replicas { blob, .. } = error else {
+            return Ok(false);
+        };
+        let view = self.source.local_view();
+        let (_, record) = view
+            .query(*blob, |view, blob| {
+                queries::blob(view.tables(), *blob).map_err(state_fault)
+            })
+            .await?;
+        let replicas = record.map(|record| record.replicas).unwrap_or_default();
+        let stream = self.current.stream.as_mut();
+        Ok(stream.is_some_and(|stream| stream.add_replicas(replicas)))
+    }
+
+    /// Pauses instead of breaking a client's body. Returns whether the current stream may be read again.
+    async fn retry_in_mid_body(&mut self) -> bool {
+        match &mut self.current.stream {
+            Some(stream) if self.has_begun && self.source.is_for_client() => stream.retry_after_pause().await,
+            _ => false,
+        }
+    }
+}
