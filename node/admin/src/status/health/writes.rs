@@ -110,7 +110,10 @@ impl Findings<'_> {
                 let average = backend.counters.stored_bytes / backend.counters.replicas.max(1);
                 let typical = average.clamp(1, LARGEST_TYPICAL_WRITE);
                 let is_held = waiting.contains(backend.id);
-                let needs_deletions = backend.room().is_some_and(|free| free < typical);
+                // The live replicas say nothing about the writes that have filled a backend with garbage.
+                let deleted = backend.counters.garbage_bytes / backend.counters.garbage.max(1);
+                let write = deleted.clamp(typical, LARGEST_TYPICAL_WRITE);
+                let needs_deletions = backend.room().is_some_and(|free| free < write);
                 targets.push(WriteTarget {
                     is_over_budget: backends.is_spent_for_put(backend.id, typical),
                     is_full: is_full(&backend, typical) || (is_held && needs_deletions),

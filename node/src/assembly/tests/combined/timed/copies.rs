@@ -200,31 +200,43 @@ fn only_a_provider_waits_and_only_after_a_restart() {
     });
 }
 
+fn check_held_space(live_objects: u64) {
+    let (mut world, _provider) = configure(1, false);
+    world.config["backup"]["enabled"] = json!(false);
+    set_at_provider(
+        &mut world,
+        "quota_bytes",
+        SIZE as u64 * (3 + 2 * live_objects) / 2,
+    );
+    start(&mut world);
+    for number in 0..live_objects {
+        put(&world, &format!("live-{number}"), 3);
+    }
+    world.start();
+    world.send("DELETE /data/old", &[], b"").ok();
+    world.advance(SETTLING_TIME);
+    let refusal = world.send("PUT /data/new", &[], &body(2));
+    assert_eq!(refusal.status, 503);
+    let message = String::from_utf8_lossy(&refusal.body);
+    assert!(message.contains("deletions wait after a cold start"), "{message}");
+    assert!(world.reports("writes-refused"));
+
+    let held = world.admin("jobs held");
+    assert_eq!(held["jobs"][0]["name"], "deletions", "{held}");
+    assert_eq!(held["jobs"][0]["work"][0]["items"], 1, "{held}");
+    world.admin("jobs held --resume deletions --yes");
+    assert!(!world.reports(WAITING));
+    put(&world, "new", 2);
+}
+
 #[test]
 fn a_write_that_needs_held_space_succeeds_once_an_operator_resumes() {
-    sim::run(5, || {
-        let (mut world, _provider) = configure(1, false);
-        world.config["backup"]["enabled"] = json!(false);
-        set_at_provider(&mut world, "quota_bytes", SIZE as u64 * 5 / 2);
-        start(&mut world);
-        // Status judges a backend by whether its average live replica fits.
-        put(&world, "live", 3);
-        world.start();
-        world.send("DELETE /data/old", &[], b"").ok();
-        world.advance(SETTLING_TIME);
-        let refusal = world.send("PUT /data/new", &[], &body(2));
-        assert_eq!(refusal.status, 503);
-        let message = String::from_utf8_lossy(&refusal.body);
-        assert!(message.contains("deletions wait after a cold start"), "{message}");
-        assert!(world.reports("writes-refused"));
+    sim::run(5, || check_held_space(1));
+}
 
-        let held = world.admin("jobs held");
-        assert_eq!(held["jobs"][0]["name"], "deletions", "{held}");
-        assert_eq!(held["jobs"][0]["work"][0]["items"], 1, "{held}");
-        world.admin("jobs held --resume deletions --yes");
-        assert!(!world.reports(WAITING));
-        put(&world, "new", 2);
-    });
+#[test]
+fn status_reports_held_space_at_a_provider_with_only_garbage() {
+    sim::run(13, || check_held_space(0));
 }
 
 #[test]
