@@ -102,7 +102,32 @@ impl Shipper {
         Ok((copies as usize) < self.reachable_providers()?.len())
     }
 
-    /// The first log index that such a provider lacks, or `u64::MAX`.
+    /// The providers among the backends that get the next file.
+    pub(super) fn target_providers(&self) -> Result<BTreeSet<BackendId>, Fault> {
+        let targets = self.targets()?.into_iter().take(self.copies());
+        let providers = targets.filter(|target| self.is_preferred(target));
+        Ok(providers.map(|provider| provider.id).collect())
+    }
+
+    /// Whether too few providers have the newest backup, and one that was not `tried` can take it. Its snapshot does not
+    /// wait for a change or a backoff, because the objects that go there cannot be restored without one.
+    pub(super) fn has_new_provider(
+        &self,
+        position: &Position,
+        tried: &BTreeSet<BackendId>,
+    ) -> Result<bool, Fault> {
+        let needed = self.required_providers()?.max(1);
+        let is_short = position
+            .provider_copies
+            .is_some_and(|copies| (copies as usize) < needed);
+        // This runs at every tick, and most clusters without a copy there have no provider.
+        if !is_short || self.reachable_providers()?.is_empty() {
+            return Ok(false);
+        }
+        Ok(!self.target_providers()?.is_subset(tried))
+    }
+
+    /// The first log index that an awaited provider lacks, or `u64::MAX`.
     pub(super) fn awaited_from(&self, position: &Position) -> Result<u64, Fault> {
         match position.providers_behind_from {
             Some(index) if self.awaits_provider(position)? => Ok(index),

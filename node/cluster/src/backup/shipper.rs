@@ -87,6 +87,8 @@ pub struct Progress {
     log_holders: BTreeSet<BTreeSet<BackendId>>,
     /// How many providers this leader's last log file has reached.
     log_providers: Option<u32>,
+    /// The providers to which this leader has tried to write a snapshot.
+    tried_providers: BTreeSet<BackendId>,
 }
 
 struct LogState {
@@ -273,6 +275,7 @@ impl Shipper {
         }
         let can_improve = self.can_add_copies(&position, age)?;
         progress.has_retried |= can_improve;
+        let has_new_provider = self.has_new_provider(&position, &progress.tried_providers)?;
         let runs = queries::job(&metadata.local(), JOB)?.runs_requested;
         let is_requested = std::mem::replace(&mut position.runs, runs) < runs;
         if is_requested {
@@ -283,6 +286,7 @@ impl Shipper {
         if !is_continuous
             || position.rewind_index != self.rewind_index()?
             || can_improve
+            || has_new_provider
             || progress.needs_snapshot
             || is_requested
             || (is_due && is_outgrown)
@@ -496,6 +500,7 @@ impl Shipper {
         }
         progress.pruning.expect_snapshot();
         progress.log_holders.clear();
+        progress.tried_providers.extend(self.target_providers()?);
         // `position` already counts this snapshot as served, so it must not be saved before that is complete.
         let mut previous = position.clone();
         let (running, ended) = oneshot::channel();

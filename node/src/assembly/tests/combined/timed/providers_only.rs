@@ -17,20 +17,23 @@ const PROVIDERS: [&str; 2] = ["east", "west"];
 const DISKS: [&str; 2] = ["disk1", "disk2"];
 const BODY: &[u8] = &[7; 100_000];
 
+fn add_provider(world: &mut World, name: &str) -> Provider {
+    let provider = Provider::start(name, Duration::from_millis(2));
+    world.backends().push(json!({
+        "name": name,
+        "endpoint": format!("http://{}", provider.address),
+        "bucket": BUCKET,
+        "access_key_id": name,
+        "secret_access_key": "secret-of-the-provider",
+        "force_path_style": true,
+    }));
+    provider
+}
+
 /// One node with two disks. The bucket `data` has the key `old`.
 pub(super) fn start() -> (World, [Provider; 2]) {
     let mut world = World::unstarted(TIMED);
-    let providers = PROVIDERS.map(|name| Provider::start(name, Duration::from_millis(2)));
-    for (name, provider) in PROVIDERS.into_iter().zip(&providers) {
-        world.backends().push(json!({
-            "name": name,
-            "endpoint": format!("http://{}", provider.address),
-            "bucket": BUCKET,
-            "access_key_id": name,
-            "secret_access_key": "secret-of-the-provider",
-            "force_path_style": true,
-        }));
-    }
+    let providers = PROVIDERS.map(|name| add_provider(&mut world, name));
     world.config["encryption"]["enabled"] = json!(true);
     world.config["replication"]["factor"] = json!(2);
     world.config["storage_classes"] = json!([{"name": "STANDARD", "backends": PROVIDERS}]);
@@ -186,5 +189,30 @@ fn slow_deletions_do_not_wait_for_a_provider_that_is_down() {
             world.advance(SETTLING_TIME);
         }
         assert!(!has_old_replica(&east));
+    });
+}
+
+#[test]
+fn slow_a_new_provider_gets_a_snapshot_at_once() {
+    sim::run(6, || {
+        let moment = Duration::from_secs(5);
+        let mut world = World::unstarted(TIMED);
+        world.backends().truncate(1);
+        world.start();
+        world.advance(moment);
+
+        let east = add_provider(&mut world, "east");
+        world.config["replication"]["factor"] = json!(2);
+        world.reload();
+        world.node().await_backends(&["east"]);
+        world.advance(moment);
+        assert_eq!(snapshots(&east), 1);
+
+        let west = add_provider(&mut world, "west");
+        world.config["storage_classes"] = json!([{"name": "STANDARD", "backends": PROVIDERS}]);
+        world.reload();
+        world.node().await_backends(&["west"]);
+        world.advance(moment);
+        assert_eq!(snapshots(&west), 1);
     });
 }
