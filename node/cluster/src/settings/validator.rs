@@ -45,10 +45,10 @@ pub enum InvalidSettings {
     EncryptedFolder,
     /// Nodes of the earlier release could not read them.
     #[error(
-        "the settings need feature level {0} ({1}): leave those keys out until you have upgraded every node and run \
-         `holdfast admin cluster upgrade finalize`"
+        "the settings need feature level {0} ({1}) because of {2}: leave that out until you have upgraded every node and \
+         run `holdfast admin cluster upgrade finalize`"
     )]
-    Level(FeatureLevel, &'static str),
+    Level(FeatureLevel, &'static str, String),
     /// The backend is not shared: each node would see different storage.
     #[error(
         "backend {backend} is not accessible to all {nodes} nodes of the cluster: a directory needs \
@@ -92,11 +92,15 @@ impl SettingsValidator {
 /// Whether every release that may run at `level` can read these settings.
 pub fn validate_level(new: &ClusterSettings, level: FeatureLevel) -> Result<(), InvalidSettings> {
     let missing = new
-        .required_features()
+        .feature_causes()
         .into_iter()
-        .find(|feature| level < feature.since());
-    missing.map_or(Ok(()), |feature| {
-        Err(InvalidSettings::Level(feature.since(), feature.summary()))
+        .find(|(feature, _)| level < feature.since());
+    missing.map_or(Ok(()), |(feature, key)| {
+        Err(InvalidSettings::Level(
+            feature.since(),
+            feature.summary(),
+            key.to_owned(),
+        ))
     })
 }
 

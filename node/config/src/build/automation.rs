@@ -120,7 +120,14 @@ pub(super) fn webhook_url(key: &Entry<Option<String>>, findings: &mut Diagnostic
     url
 }
 
-/// Whether the settings have a value that needs `Feature::BucketConfiguration`.
-pub(super) fn needs_feature(root: &RootKeys) -> bool {
-    root.lifecycle.is_given() || root.notifications.is_given() || root.block_public_access.is_given()
+/// The first key that needs `Feature::BucketConfiguration`.
+pub(super) fn feature_key(root: &RootKeys) -> Option<&str> {
+    [
+        root.lifecycle.given_at(),
+        root.notifications.given_at(),
+        root.block_public_access.given_at(),
+    ]
+    .into_iter()
+    .flatten()
+    .next()
 }

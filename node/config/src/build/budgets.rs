@@ -48,20 +48,28 @@ pub(super) fn billed_egress(root: &RootKeys) -> BTreeSet<BackendName> {
         .collect()
 }
 
-/// Whether the backend sets a key that needs `Feature::Budgets`.
-pub(super) fn needs_feature(section: &BackendKeys) -> bool {
+/// The backend's first key that needs `Feature::Budgets`.
+pub(super) fn feature_key(section: &BackendKeys) -> Option<&str> {
     let limits = [
         &section.api_request_limit,
         &section.egress_byte_limit,
         &section.ingress_byte_limit,
     ];
-    limits.iter().any(|limit| limit.is_some_and(|limit| limit > 0))
-        || section.provider.is_given()
-        || section.request_limits.is_given()
-        || section.unmetered.is_given()
-        || section.billing_day.is_given()
-        || section.billing_timezone.is_given()
-        || section.price.is_given()
+    let limit = limits
+        .into_iter()
+        .find_map(|limit| limit.is_some_and(|limit| limit > 0).then_some(limit.path()));
+    [
+        limit,
+        section.provider.given_at(),
+        section.request_limits.given_at(),
+        section.unmetered.given_at(),
+        section.billing_day.given_at(),
+        section.billing_timezone.given_at(),
+        section.price.given_at(),
+    ]
+    .into_iter()
+    .flatten()
+    .next()
 }
 
 fn budgets(section: &BackendKeys, findings: &mut Diagnostics) -> Vec<Budget> {

@@ -14,11 +14,18 @@ use crate::schema::field::Entry;
 
 const DEFAULT_MIN_SIZE: u64 = 4 << 20;
 
-/// Whether a key is present that earlier releases refuse.
-pub(super) fn needs_feature(root: &RootKeys) -> bool {
-    root.storage_classes.is_given()
-        || root.default_storage_class.is_given()
-        || root.buckets.iter().any(|bucket| bucket.storage_class.is_given())
+/// The first key that needs `Feature::StorageClasses`.
+pub(super) fn feature_key(root: &RootKeys) -> Option<&str> {
+    [
+        root.storage_classes.given_at(),
+        root.default_storage_class.given_at(),
+        root.buckets
+            .iter()
+            .find_map(|bucket| bucket.storage_class.given_at()),
+    ]
+    .into_iter()
+    .flatten()
+    .next()
 }
 
 pub(super) fn build(

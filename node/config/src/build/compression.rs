@@ -11,10 +11,14 @@ use crate::schema::access::BucketKeys;
 use crate::schema::classes::CompressionLevel;
 use crate::schema::tree::Section;
 
-/// Whether the stored settings get a key that earlier releases refuse. Default values are not stored.
-pub(super) fn needs_feature(tree: &Section, root: &RootKeys) -> bool {
-    let stored = statement(&tree.section("compression"));
-    !stored.0.is_empty() || root.buckets.iter().any(|bucket| bucket.compression.is_given())
+/// The first key that needs `Feature::Compression`. Default values are not stored, so they need nothing.
+pub(super) fn feature_key<'a>(tree: &Section, root: &'a RootKeys) -> Option<&'a str> {
+    if !statement(&tree.section("compression")).0.is_empty() {
+        return Some("compression");
+    }
+    root.buckets
+        .iter()
+        .find_map(|bucket| bucket.compression.given_at())
 }
 
 pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> CompressionPolicy {

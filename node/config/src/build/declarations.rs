@@ -14,13 +14,18 @@ use crate::schema::access::BucketKeys;
 use crate::schema::declarations::{CorsKeys, ExpiryKeys};
 use crate::schema::field::{Entry, List};
 
-/// Whether a key is present that earlier releases refuse, even with an empty list.
-pub(super) fn needs_feature(root: &RootKeys) -> bool {
-    root.buckets.iter().any(|bucket| {
-        bucket.versioning.is_given()
-            || bucket.policy.is_given()
-            || bucket.cors.is_given()
-            || bucket.lifecycle.is_given()
+/// The first key that needs `Feature::Declarations`. Earlier releases refuse even an empty list.
+pub(super) fn feature_key(root: &RootKeys) -> Option<&str> {
+    root.buckets.iter().find_map(|bucket| {
+        [
+            bucket.versioning.given_at(),
+            bucket.policy.given_at(),
+            bucket.cors.given_at(),
+            bucket.lifecycle.given_at(),
+        ]
+        .into_iter()
+        .flatten()
+        .next()
     })
 }
 

@@ -95,23 +95,38 @@ pub(super) fn background(root: &RootKeys, findings: &mut Diagnostics) -> Backgro
     settings
 }
 
-/// Whether the settings have a value that needs `Feature::Placement`.
-pub(super) fn needs_feature(root: &RootKeys) -> bool {
+/// The first key that needs `Feature::Placement`.
+pub(super) fn feature_key(root: &RootKeys) -> Option<&str> {
     let rebalance = &root.rebalance;
     let integrity = &root.integrity;
-    *rebalance.enabled
-        || rebalance.bytes_per_sec.is_given()
-        || *integrity.enabled == Some(true)
-        || (integrity.scrubber_interval.is_given() && !integrity.scrubber_interval.is_zero())
-        || integrity.scrubber_mode.is_given()
-        || root.cleanup_queue.multipart_stale_timeout.is_given()
-        || root.housekeeping.is_given()
-        || root.buckets.iter().any(|bucket| {
-            bucket.max_multipart_uploads.is_some_and(|max| max > 0)
-                || bucket.replication_factor.is_given()
-                || bucket.backends.is_given()
-                || bucket.quota_bytes.is_given()
-        })
+    let of_buckets = root.buckets.iter().find_map(|bucket| {
+        let limits_uploads = bucket.max_multipart_uploads.is_some_and(|max| max > 0);
+        [
+            limits_uploads.then_some(bucket.max_multipart_uploads.path()),
+            bucket.replication_factor.given_at(),
+            bucket.backends.given_at(),
+            bucket.quota_bytes.given_at(),
+        ]
+        .into_iter()
+        .flatten()
+        .next()
+    });
+    [
+        (*rebalance.enabled).then_some(rebalance.enabled.path()),
+        rebalance.bytes_per_sec.given_at(),
+        (*integrity.enabled == Some(true)).then_some(integrity.enabled.path()),
+        integrity
+            .scrubber_interval
+            .given_at()
+            .filter(|_| !integrity.scrubber_interval.is_zero()),
+        integrity.scrubber_mode.given_at(),
+        root.cleanup_queue.multipart_stale_timeout.given_at(),
+        root.housekeeping.given_at(),
+        of_buckets,
+    ]
+    .into_iter()
+    .flatten()
+    .next()
 }
 
 pub(super) fn bucket_policies(

@@ -153,31 +153,6 @@ fn cluster(
     let region = region(&root.server, findings);
     let domain = domain(&root.server, findings);
     let backends = storage::backends(root, here.data_dir.as_deref(), findings);
-    let needs_budgets = root
-        .backends
-        .iter()
-        .any(|backend| budgets::needs_feature(backend));
-    let features = [
-        (Feature::Budgets, needs_budgets),
-        (Feature::Placement, maintenance::needs_feature(root)),
-        (Feature::BucketConfiguration, automation::needs_feature(root)),
-    ];
-    let has_groups = root.oidc.roles.iter().any(|role| role.groups.is_given());
-    let later_features = [
-        classes::needs_feature(root).then_some(Feature::StorageClasses),
-        spread::needs_feature(root).then_some(Feature::Spread),
-        safeguards::needs_feature(root).then_some(Feature::Safeguards),
-        compression::needs_feature(tree, root).then_some(Feature::Compression),
-        root.history.window.is_given().then_some(Feature::History),
-        has_groups.then_some(Feature::Teams),
-        root.targets.is_given().then_some(Feature::Targets),
-        targets::needs_level_8(root).then_some(Feature::EventDelivery),
-        root.notifications
-            .max_backlog
-            .is_given()
-            .then_some(Feature::EventBacklog),
-        provider_options::needs_feature(root).then_some(Feature::ProviderOptions),
-    ];
     let replaced = storage::replaced(root, findings);
     let formerly_stored = tree.without_unstored();
     let mut settings = ClusterSettings {
@@ -186,14 +161,8 @@ fn cluster(
         history_window: protection::history_window(root),
         provider_classes: Default::default(),
         warnings: Vec::new(),
-        has_level_6_keys: root.disk_reserve.is_given()
-            || root.background.is_given()
-            || root.integrity.scrubber_period.is_given()
-            || !replaced.is_empty(),
-        has_declaration_keys: declarations::needs_feature(root),
         declared_buckets: declarations::build(root, findings),
         key_scopes: key_scopes::build(root, findings),
-        has_oidc_keys: oidc::needs_feature(root),
         oidc: oidc::build(root, findings),
         classes: classes::build(root, &backends, findings),
         compression: compression::build(root, findings),
@@ -213,11 +182,7 @@ fn cluster(
         maintenance: maintenance::build(root, findings),
         automation: automation::build(root, findings),
         blocks_public_access: *root.block_public_access,
-        features: features
-            .into_iter()
-            .filter_map(|(feature, is_used)| is_used.then_some(feature))
-            .collect(),
-        later_features: later_features.into_iter().flatten().collect(),
+        feature_keys: feature_keys(tree, root),
         max_object_size: *root.server.max_object_size,
         backend_timeout: *root.server.backend_timeout,
         buckets,
@@ -238,6 +203,44 @@ fn cluster(
     spread::complete(root, &mut settings, findings);
     safeguards::complete(root, &mut settings, findings);
     settings
+}
+
+/// The features that the given keys need, each with the first such key.
+fn feature_keys(tree: &Section, root: &RootKeys) -> Vec<(Feature, String)> {
+    let budget = root
+        .backends
+        .iter()
+        .find_map(|backend| budgets::feature_key(backend));
+    let managed = [
+        root.disk_reserve.given_at(),
+        root.background.given_at(),
+        root.integrity.scrubber_period.given_at(),
+        root.backends
+            .iter()
+            .find_map(|backend| backend.replaced_by.given_at()),
+    ];
+    let groups = root.oidc.roles.iter().find_map(|role| role.groups.given_at());
+    let keys = [
+        (Feature::Budgets, budget),
+        (Feature::Placement, maintenance::feature_key(root)),
+        (Feature::BucketConfiguration, automation::feature_key(root)),
+        (Feature::ManagedSettings, managed.into_iter().flatten().next()),
+        (Feature::Declarations, declarations::feature_key(root)),
+        (Feature::SingleSignOn, oidc::feature_key(root)),
+        (Feature::StorageClasses, classes::feature_key(root)),
+        (Feature::Spread, spread::feature_key(root)),
+        (Feature::Safeguards, safeguards::feature_key(root)),
+        (Feature::Compression, compression::feature_key(tree, root)),
+        (Feature::History, root.history.window.given_at()),
+        (Feature::Teams, groups),
+        (Feature::Targets, root.targets.given_at()),
+        (Feature::EventDelivery, targets::delivery_key(root)),
+        (Feature::EventBacklog, root.notifications.max_backlog.given_at()),
+        (Feature::ProviderOptions, provider_options::feature_key(root)),
+    ];
+    keys.into_iter()
+        .filter_map(|(feature, key)| Some((feature, key?.to_owned())))
+        .collect()
 }
 
 /// A region stands in signatures between slashes.

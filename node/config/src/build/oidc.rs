@@ -21,14 +21,14 @@ const MAX_TEXTS: usize = 64;
 const MAX_TEXT_BYTES: usize = 512;
 const OPENID_SCOPE: &str = "openid";
 
-/// Earlier releases refuse even an empty list.
-pub(super) fn needs_feature(root: &RootKeys) -> bool {
-    root.oidc.issuers.is_given() || root.oidc.roles.is_given()
+/// The first key that needs `Feature::SingleSignOn`. Earlier releases refuse even an empty list.
+pub(super) fn feature_key(root: &RootKeys) -> Option<&str> {
+    root.oidc.issuers.given_at().or(root.oidc.roles.given_at())
 }
 
 pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> OidcSettings {
     let keys = &root.oidc;
-    if root.passes_everything_through() && needs_feature(root) {
+    if root.passes_everything_through() && feature_key(root).is_some() {
         findings.problem(
             keys.path(),
             "is not available when all buckets are passed through; add a backend, or remove this section",

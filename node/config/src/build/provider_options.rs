@@ -8,27 +8,41 @@ use raft_types::records::{Limit, Resource};
 
 use super::Diagnostics;
 use crate::schema::RootKeys;
+use crate::schema::field::Entry;
 use crate::schema::storage::BackendKeys;
 use crate::values::provider::{Profile, Provider};
 
 /// Backup files are cut once they exceed 16 MiB, so they can be somewhat larger.
 const FITS_BACKUP_FILES: u64 = 32 << 20;
 
-pub(super) fn needs_feature(root: &RootKeys) -> bool {
-    root.backends.iter().any(|backend| backend_needs_feature(backend))
-        || root.buckets.iter().any(|bucket| bucket.stored_form.is_given())
+/// The first key that needs `Feature::ProviderOptions`.
+pub(super) fn feature_key(root: &RootKeys) -> Option<&str> {
+    let of_backends = root
+        .backends
+        .iter()
+        .find_map(|backend| backend_feature_key(backend));
+    of_backends.or_else(|| {
+        root.buckets
+            .iter()
+            .find_map(|bucket| bucket.stored_form.given_at())
+    })
 }
 
-fn backend_needs_feature(backend: &BackendKeys) -> bool {
-    let limited = backend
-        .request_limits
-        .iter()
-        .filter_map(|class| class.operations.as_deref());
-    let mut operations = limited.chain(backend.unmetered.as_deref()).flatten();
-    operations.any(|name| name == "GetParts")
-        || matches!(*backend.provider, Some(Provider::E2 | Provider::Ibm))
-        || backend.price.free.is_given()
-        || backend.max_object_size.is_given()
+fn backend_feature_key(backend: &BackendKeys) -> Option<&str> {
+    let limited = backend.request_limits.iter().map(|class| &class.operations);
+    let with_parts = limited
+        .chain([&backend.unmetered])
+        .find(|operations| operations.iter().flatten().any(|name| name == "GetParts"));
+    let has_new_provider = matches!(*backend.provider, Some(Provider::E2 | Provider::Ibm));
+    [
+        with_parts.map(Entry::path),
+        has_new_provider.then_some(backend.provider.path()),
+        backend.price.free.given_at(),
+        backend.max_object_size.given_at(),
+    ]
+    .into_iter()
+    .flatten()
+    .next()
 }
 
 fn named_backends(root: &RootKeys) -> impl Iterator<Item = (BackendName, &BackendKeys)> {

@@ -4,17 +4,23 @@ use super::Diagnostics;
 use crate::schema::RootKeys;
 use crate::{BackendKind, ClusterSettings};
 
-pub(super) fn needs_feature(root: &RootKeys) -> bool {
-    root.buckets.iter().any(|bucket| bucket.limits_only.is_given())
-        || root
-            .storage_classes
+/// The first key that needs `Feature::Safeguards`.
+pub(super) fn feature_key(root: &RootKeys) -> Option<&str> {
+    [
+        root.buckets
             .iter()
-            .any(|class| class.provider_class.is_given())
-        || root
-            .oidc
+            .find_map(|bucket| bucket.limits_only.given_at()),
+        root.storage_classes
+            .iter()
+            .find_map(|class| class.provider_class.given_at()),
+        root.oidc
             .issuers
             .iter()
-            .any(|issuer| issuer.internal_url.is_given())
+            .find_map(|issuer| issuer.internal_url.given_at()),
+    ]
+    .into_iter()
+    .flatten()
+    .next()
 }
 
 pub(super) fn complete(root: &RootKeys, settings: &mut ClusterSettings, findings: &mut Diagnostics) {

@@ -9,9 +9,17 @@ use super::Diagnostics;
 use crate::schema::RootKeys;
 use crate::{BackendSettings, ClusterSettings};
 
-pub(super) fn needs_feature(root: &RootKeys) -> bool {
+/// The first key that needs `Feature::Spread`.
+pub(super) fn feature_key(root: &RootKeys) -> Option<&str> {
     let section = &root.replication;
-    section.min_machines.is_given() || section.min_zones.is_given() || section.offsite.is_given()
+    [
+        section.min_machines.given_at(),
+        section.min_zones.given_at(),
+        section.offsite.given_at(),
+    ]
+    .into_iter()
+    .flatten()
+    .next()
 }
 
 pub(super) fn complete(root: &RootKeys, settings: &mut ClusterSettings, findings: &mut Diagnostics) {

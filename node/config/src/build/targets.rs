@@ -48,10 +48,11 @@ pub(super) fn build(
     targets
 }
 
-pub(super) fn needs_level_8(root: &RootKeys) -> bool {
-    root.targets.iter().any(|keys| {
-        let has_basic_login = keys.endpoint.is_given() && keys.username.is_given();
-        has_basic_login || keys.token.is_given() || keys.ca_file.is_given()
+/// The first key that needs `Feature::EventDelivery`.
+pub(super) fn delivery_key(root: &RootKeys) -> Option<&str> {
+    root.targets.iter().find_map(|keys| {
+        let basic_login = keys.endpoint.given_at().and(keys.username.given_at());
+        basic_login.or(keys.token.given_at()).or(keys.ca_file.given_at())
     })
 }
 

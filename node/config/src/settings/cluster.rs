@@ -120,13 +120,8 @@ pub struct ClusterSettings {
     /// The warnings of `config check` about these keys. Empty for the settings of a node's own file.
     #[doc(hidden)]
     pub warnings: Vec<String>,
-    pub(crate) has_oidc_keys: bool,
-    pub(crate) has_declaration_keys: bool,
-    pub(crate) has_level_6_keys: bool,
-    /// Features that are needed because a key is present, whatever its value.
-    pub(crate) features: Vec<Feature>,
-    /// The same from level 6 on. They are listed last, and errors name the first missing feature.
-    pub(crate) later_features: Vec<Feature>,
+    /// The features that are needed because a key is present, each with that key.
+    pub(crate) feature_keys: Vec<(Feature, String)>,
     pub(crate) statement: Statement,
     pub(crate) statement_without_limits: Statement,
     pub(crate) document: Statement,
@@ -182,29 +177,70 @@ impl ClusterSettings {
     /// The features that must be enabled, because earlier releases reject these settings.
     #[doc(hidden)]
     pub fn required_features(&self) -> Vec<Feature> {
-        let copies = self.replication.factor > 1
-            || self.replication.shortage == Shortage::Refused
-            || (self.routing == RoutingStrategy::Spread && self.backends.len() > 1)
-            || self.backends.iter().any(|backend| backend.domain.is_some());
-        let mut features = Vec::new();
-        features.extend(copies.then_some(Feature::Copies));
-        features.extend((!self.quotas().is_empty()).then_some(Feature::Quotas));
-        let is_s3 = |backend: &BackendSettings| matches!(backend.kind, BackendKind::S3(_));
-        features.extend(self.backends.iter().any(is_s3).then_some(Feature::S3Backends));
-        features.extend(
-            self.backends
-                .iter()
-                .find_map(BackendSettings::node)
-                .map(|_| Feature::NodeDisks),
-        );
-        features.extend(&self.features);
-        let is_needed = self.has_level_6_keys || !self.credentials.is_empty();
-        let declares = self.has_declaration_keys || !self.key_scopes.is_empty();
-        features.extend(is_needed.then_some(Feature::ManagedSettings));
-        features.extend(declares.then_some(Feature::Declarations));
-        features.extend(self.has_oidc_keys.then_some(Feature::SingleSignOn));
-        features.extend(&self.later_features);
-        features
+        self.feature_causes()
+            .into_iter()
+            .map(|(feature, _)| feature)
+            .collect()
+    }
+
+    /// Each required feature once, with the first key that needs it. The lowest levels come first.
+    pub fn feature_causes(&self) -> Vec<(Feature, &str)> {
+        let any_backend = |test: fn(&BackendSettings) -> bool| self.backends.iter().any(test);
+        let is_spread = self.routing == RoutingStrategy::Spread && self.backends.len() > 1;
+        let by_value = [
+            (Feature::Copies, "replication.factor", self.replication.factor > 1),
+            (
+                Feature::Copies,
+                "replication.write_copies_strict",
+                self.replication.shortage == Shortage::Refused,
+            ),
+            (Feature::Copies, "routing_strategy", is_spread),
+            (
+                Feature::Copies,
+                "backends[].domain",
+                any_backend(|backend| backend.domain.is_some()),
+            ),
+            (
+                Feature::Quotas,
+                "backends[].quota_bytes",
+                any_backend(|backend| backend.quota.is_some()),
+            ),
+            (
+                Feature::S3Backends,
+                "backends[].endpoint",
+                any_backend(|backend| matches!(backend.kind, BackendKind::S3(_))),
+            ),
+            (
+                Feature::NodeDisks,
+                "backends[].node",
+                any_backend(|backend| backend.node().is_some()),
+            ),
+            (
+                Feature::ManagedSettings,
+                "backends[].secret_access_key",
+                !self.credentials.is_empty(),
+            ),
+            (
+                Feature::Declarations,
+                "the actions, scopes or prefix of an access key",
+                !self.key_scopes.is_empty(),
+            ),
+        ];
+        let by_value = by_value
+            .into_iter()
+            .filter_map(|(feature, key, is_used)| is_used.then_some((feature, key)));
+        let by_presence = self
+            .feature_keys
+            .iter()
+            .map(|(feature, key)| (*feature, key.as_str()));
+        let mut causes: Vec<(Feature, &str)> = Vec::new();
+        for (feature, key) in by_value.chain(by_presence) {
+            if causes.iter().all(|(known, _)| *known != feature) {
+                causes.push((feature, key));
+            }
+        }
+        causes.sort_by_key(|(feature, _)| feature.since());
+        causes
     }
 
     /// The backends that have a quota, with it.

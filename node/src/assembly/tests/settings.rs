@@ -98,6 +98,30 @@ async fn founder_config_is_stored_as_encrypted_settings() {
 }
 
 #[test]
+fn a_missing_feature_level_names_the_key() {
+    for (keys, level, expected) in [
+        ("replication: {factor: 2}", 3, "replication.factor"),
+        (
+            "buckets: [{name: photos, quota_bytes: 1GiB}]",
+            4,
+            "buckets[0].quota_bytes",
+        ),
+        ("history: {window: 1h}", 5, "history.window"),
+        (
+            "notifications: {max_backlog: 64MiB}",
+            10,
+            "notifications.max_backlog",
+        ),
+    ] {
+        let settings = ClusterSettings::read(&format!("backends: [{{name: a, path: /a}}]\n{keys}")).unwrap();
+        let refused = validate_level(&settings, FeatureLevel(level))
+            .unwrap_err()
+            .to_string();
+        assert!(refused.contains(&format!("because of {expected}:")), "{refused}");
+    }
+}
+
+#[test]
 fn several_copies_wait_for_their_feature_level() {
     let copies = ClusterSettings::read("backends: [{name: a, path: /a}]\nreplication: {factor: 2}").unwrap();
     let refused = validate_level(&copies, FeatureLevel(3)).unwrap_err().to_string();
