@@ -161,6 +161,39 @@ fn every_release_has_golden_data() {
     );
 }
 
+/// Before level 11, an unset `backup.enabled` meant off, so any backups are leftovers and may hold revoked keys.
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_rebuild_skips_leftover_backups_from_below_level_11() {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/releases/0.7.0.tar.gz");
+    for is_turned_on in [true, false] {
+        let fixture = Fixture::unpack(&archive);
+        fs::remove_dir_all(fixture.node.data_dir()).expect("the data directory");
+        if !is_turned_on {
+            let path = fixture.node.folder().join("holdfast.yaml");
+            let mut config: Value =
+                serde_json::from_slice(&fs::read(&path).expect("the configuration")).expect("JSON");
+            config["backup"]
+                .as_object_mut()
+                .expect("a section")
+                .remove("enabled");
+            fs::write(&path, config.to_string()).expect("the configuration");
+        }
+        let output = succeed(fixture.command().args(["rebuild", "--config", "holdfast.yaml"]));
+        let report = String::from_utf8_lossy(&output.stdout);
+        let warnings = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(
+            report.lines().any(|line| line.starts_with("backup of")),
+            is_turned_on,
+            "{report}"
+        );
+        assert_eq!(
+            warnings.contains("the automatic backups are not used"),
+            !is_turned_on,
+            "{warnings}"
+        );
+    }
+}
+
 async fn check_release(version: &str, source: Source) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/releases");
     let json = fs::read(folder.join(format!("{version}.json"))).expect("the expected responses");

@@ -31,7 +31,7 @@ pub(super) const STANDBY: u64 = 1 << 40;
 /// At each site, the name of the target and of the user that stand for the other.
 const PEER: &str = "peer";
 const SECRET: &str = "secret-of-the-other-site";
-const NOTIFICATION: &str = "<NotificationConfiguration><QueueConfiguration><Queue>arn:aws:sqs:::hook</Queue>\
+pub(super) const NOTIFICATION: &str = "<NotificationConfiguration><QueueConfiguration><Queue>arn:aws:sqs:::hook</Queue>\
     <Event>s3:ObjectCreated:*</Event></QueueConfiguration></NotificationConfiguration>";
 /// A step of the sender can end at one unreadable version.
 const SEND_STEPS: usize = 8;

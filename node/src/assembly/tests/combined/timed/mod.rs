@@ -10,6 +10,7 @@ mod corruption;
 mod digests;
 pub(super) mod disks;
 mod distance;
+mod event_backlog;
 mod excuses;
 mod failpoints;
 mod faults;
