@@ -45,8 +45,7 @@ pub(crate) struct ApplyArgs {
     /// Show the changes without applying them.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before weakening protection. Without a terminal, or with --json, the command only warns, but
-    /// refuses to move objects from providers onto the disks.
+    /// Do not ask before weakening protection. Without a terminal, or with --json, the command only warns.
     #[arg(long)]
     yes: bool,
 }
@@ -124,12 +123,6 @@ impl Apply {
         let is_interactive = std::io::stdin().is_terminal()
             && std::io::stderr().is_terminal()
             && !matches!(form, OutputFormat::Json);
-        if effect.moves_to_disks && mode == ApplyMode::Replace && !is_interactive && !yes {
-            return Err(AdminError::other(
-                "nothing was changed, because these settings would move objects from providers onto the nodes' disks; \
-                 keep the `backends` of `storage_classes` from `holdfast admin cluster settings show`, or pass --yes",
-            ));
-        }
         if effect.lowers && mode == ApplyMode::Replace && is_interactive && !yes {
             crate::consent::obtain("apply these settings").await?;
         }

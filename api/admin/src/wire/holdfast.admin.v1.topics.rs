@@ -11198,9 +11198,6 @@ pub struct RedundancyEffect {
     /// Unset if the change does not concern placement.
     #[prost(message, optional, tag = "2")]
     pub moves: ::core::option::Option<MovePreview>,
-    /// Whether a class that is limited to providers would get all backends, and so move onto the nodes' disks.
-    #[prost(bool, tag = "3")]
-    pub moves_to_disks: bool,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

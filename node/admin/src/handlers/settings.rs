@@ -64,7 +64,7 @@ impl AdminService {
         if new.history_window < old.history_window {
             Permission::SHORTEN_WINDOW.require_in(admin, &self.metadata.local())?;
         }
-        self.agreement.validate(&new).map_err(refused)?;
+        self.agreement.validate_document(&new).map_err(refused)?;
         let changes = old
             .changes_to(&new)
             .map_err(|problems| Error::Internal(problems.to_string()))?;

@@ -175,7 +175,7 @@ async fn plaintext_and_orphaned_buckets_need_consent() {
 }
 
 #[tokio::test]
-async fn settings_that_drop_the_choice_of_providers_need_consent() {
+async fn dropping_the_choice_of_providers_lowers_protection() {
     let world = World::new().await;
     let backends = format!("backends: [{USED}, {{name: east, path: /mnt/east, shared: true}}]\n");
     let old = format!("{backends}storage_classes: [{{name: STANDARD, backends: [east]}}]");
@@ -183,9 +183,15 @@ async fn settings_that_drop_the_choice_of_providers_need_consent() {
     let new = ClusterSettings::read(&backends).unwrap();
     let service = admin_service(&world);
     let effect = service.redundancy_effect(&old, &new, None).await.unwrap();
-    assert!(effect.lowers && effect.moves_to_disks);
-    let effect = service.redundancy_effect(&new, &old, None).await.unwrap();
-    assert!(!effect.moves_to_disks);
+    assert!(effect.lowers);
+    assert!(
+        effect
+            .moves
+            .unwrap()
+            .warnings
+            .concat()
+            .contains("no longer limited to providers")
+    );
 }
 
 #[tokio::test]

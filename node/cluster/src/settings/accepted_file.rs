@@ -74,7 +74,7 @@ impl Agreement {
         let mut deletions = admitted.deletions;
         let is_own = merged.document() == own.document();
         let refused = |error: SettingsError| if is_own { error } else { error.of_merge() };
-        self.validate(&merged).map_err(refused)?;
+        self.validate_document(&merged).map_err(refused)?;
         Box::pin(self.prepare(&admitted.to_prepare))
             .await
             .map_err(refused)?;

@@ -158,7 +158,7 @@ impl Agreement {
             self.check_secret()?;
             // Validate before proposing, so that settings rejected here never take effect on other nodes.
             if self.would_be_taken()? {
-                self.validate(own)?;
+                self.validate_document(own)?;
                 Box::pin(self.prepare(own)).await?;
             }
             self.offer(own, fingerprint).await?;
@@ -259,6 +259,19 @@ impl Agreement {
             return Err(SettingsError::NotRemoved(name));
         }
         super::used_classes::check(&self.metadata.local(), &present, new)
+    }
+
+    /// Like [`validate`](Self::validate), for settings from a file or a whole document. There, a missing key may be an
+    /// oversight, so dropping the backends of a class must not move its objects from providers onto the disks.
+    pub fn validate_document(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
+        self.validate(new)?;
+        let Ok((_, present)) = self.present() else {
+            return Ok(());
+        };
+        match super::provider_only::opened_to_disks(&present, new).first() {
+            Some(class) => Err(InvalidSettings::OpenedToDisks(*class).into()),
+            None => Ok(()),
+        }
     }
 
     /// Refuses new users and buckets that would inherit rights, and reports the warnings about the change.

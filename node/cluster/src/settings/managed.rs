@@ -88,7 +88,7 @@ impl Agreement {
         let old = old.as_ref().unwrap_or(&present);
         let admitted = Box::pin(self.merge_edit(load, edit, file, old, &present, is_paired)).await?;
         if admitted.settings.document() != present.document() || !admitted.deletions.is_empty() {
-            self.validate(&admitted.settings)?;
+            self.validate_document(&admitted.settings)?;
             Box::pin(self.prepare(&admitted.to_prepare)).await?;
             self.replace_after(admitted.deletions, &row, &admitted.settings)
                 .await?;

@@ -28,6 +28,13 @@ pub enum InvalidSettings {
          use, or first copy them to another class"
     )]
     ClassInUse(StorageClass, BucketName),
+    /// Its objects would silently move onto the nodes' disks.
+    #[error(
+        "storage class {0} is limited to providers, and without its `backends` its objects would move onto the nodes' \
+         disks; copy `storage_classes` from `holdfast admin cluster settings show`. To use the disks too, list them in \
+         its `backends`, or run `holdfast admin backends use --all`"
+    )]
+    OpenedToDisks(StorageClass),
     /// A new lifecycle rule would apply to more than one bucket.
     #[error(
         "lifecycle.rules[{0}].prefix has no slash, so it would expire every bucket whose name starts with it; write \

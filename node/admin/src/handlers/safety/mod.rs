@@ -92,7 +92,7 @@ impl Safety for Administrator {
                 Permission::PREVIEW_SETTINGS.require(&admin, self).await?;
                 let new = service.revised(&old, yaml)?;
                 raft::failpoint::reach(&["cp_b4"]).await;
-                service.agreement.validate(&new).map_err(refused)?;
+                service.agreement.validate_document(&new).map_err(refused)?;
                 new
             }
             None => old.clone(),

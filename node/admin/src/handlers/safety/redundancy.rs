@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use api_admin::proto::{MovePreview, RedundancyEffect};
+use node_cluster::settings::redundancy;
 use node_cluster::settings::warnings::lost_protection;
-use node_cluster::settings::{provider_only, redundancy};
 use node_cluster::warnings;
 use node_config::ClusterSettings;
 use raft_machine::queries;
@@ -43,7 +43,6 @@ impl AdminService {
         let mut warnings = redundancy::weakened(&before, &after);
         warnings.extend(lost_protection(&self.metadata.local(), old, new)?);
         effect.lowers = !warnings.is_empty();
-        effect.moves_to_disks = !provider_only::opened_to_disks(old, new).is_empty();
         if effect.lowers || abandoned.is_some() || redundancy::moves_data(&before, &after) {
             let mut moves = self.simulate(new, abandoned.map(|(id, _)| id)).await?;
             moves.warnings.extend(warnings);

@@ -216,3 +216,27 @@ fn slow_a_new_provider_gets_a_snapshot_at_once() {
         assert_eq!(snapshots(&west), 1);
     });
 }
+
+#[test]
+fn slow_objects_move_onto_the_disks_only_if_the_settings_name_them() {
+    sim::run(7, || {
+        let (mut world, _providers) = start();
+        world.config.as_object_mut().unwrap().remove("storage_classes");
+        let file = world.write_config();
+        let apply = format!("cluster settings apply {} --yes", file.display());
+        let refusals = [
+            world.try_admin_at(0, &apply).unwrap_err(),
+            world.node().refused_reload(&file),
+        ];
+        for refusal in refusals {
+            assert!(refusal.contains("STANDARD is limited to providers"), "{refusal}");
+        }
+
+        let all = [DISKS, PROVIDERS].concat();
+        world.config["storage_classes"] = json!([{"name": "STANDARD", "backends": all}]);
+        world.reload();
+        world.config.as_object_mut().unwrap().remove("storage_classes");
+        world.reload();
+        assert_eq!(world.get("/data/old").status, 200);
+    });
+}
