@@ -1,6 +1,10 @@
 //! The width and colours of the terminal, and word wrapping.
 
-use console::{Term, measure_text_width};
+use std::borrow::Cow;
+
+use console::Term;
+use textwrap::core::Word;
+use textwrap::{Options, WordSeparator, WordSplitter, WrapAlgorithm};
 
 use crate::output;
 
@@ -38,37 +42,33 @@ pub(crate) fn prose(text: String) -> String {
 }
 
 /// Splits a line at its spaces. A command in backticks is one word, so that it can be copied after wrapping.
-pub(crate) fn words(line: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn words(line: &str) -> Box<dyn Iterator<Item = Word<'_>> + '_> {
     let mut is_quoted = false;
     let mut backticks_left = line.matches('`').count();
-    line.split(move |character: char| {
+    let mut previous = ' ';
+    let ends_word = move |character: char| {
         if character == '`' {
             backticks_left -= 1;
             is_quoted = !is_quoted && backticks_left > 0;
         }
-        character == ' ' && !is_quoted
-    })
+        // An indentation belongs to the word after it, so that it never fills a line alone.
+        let follows_word = std::mem::replace(&mut previous, character) != ' ';
+        character == ' ' && follows_word && !is_quoted
+    };
+    Box::new(line.split_inclusive(ends_word).map(Word::from))
 }
 
 /// Breaks each line of `text` between words, and starts the continuations with `indent`. A word that is longer than
 /// `width` stays whole.
 pub(crate) fn wrap(text: &str, width: usize, indent: &str) -> Vec<String> {
-    let mut lines = Vec::new();
-    for paragraph in text.split('\n') {
-        let mut words = words(paragraph);
-        let mut line = words.next().unwrap_or_default().to_owned();
-        for word in words {
-            let fits = measure_text_width(&line) + 1 + measure_text_width(word) <= width;
-            if fits || line.trim().is_empty() {
-                line.push(' ');
-            } else {
-                lines.push(std::mem::replace(&mut line, indent.to_owned()));
-            }
-            line.push_str(word);
-        }
-        lines.push(line);
-    }
-    lines
+    let options = Options::new(width)
+        .subsequent_indent(indent)
+        .break_words(false)
+        .word_separator(WordSeparator::Custom(words))
+        .word_splitter(WordSplitter::NoHyphenation)
+        .wrap_algorithm(WrapAlgorithm::FirstFit);
+    let lines = text.split('\n').flat_map(|line| textwrap::wrap(line, &options));
+    lines.map(Cow::into_owned).collect()
 }
 
 #[cfg(test)]
@@ -79,6 +79,8 @@ mod tests {
     fn lines_break_only_between_words() {
         assert_eq!(wrap("  one two three", 9, "> "), ["  one two", "> three"]);
         assert_eq!(wrap("a overlong b", 4, ""), ["a", "overlong", "b"]);
+        assert_eq!(wrap("  over-long b", 7, ""), ["  over-long", "b"]);
+        assert_eq!(wrap("one two\nsix", 5, "> "), ["one", "> two", "six"]);
         assert_eq!(wrap("a  b\n\nc", 4, ""), ["a  b", "", "c"]);
     }
 

@@ -1,6 +1,6 @@
 //! Sizes, times and names as people read and write them, for the CLI and the console.
 
-use time::OffsetDateTime;
+use jiff::Timestamp;
 
 /// Formats a size in binary units, with about three digits.
 pub fn bytes(bytes: u64) -> String {
@@ -30,11 +30,10 @@ pub fn day(millis: u64) -> String {
 /// A point in time, to the second.
 pub fn moment(millis: u64) -> String {
     let seconds = i64::try_from(millis / 1000).ok();
-    let Some(at) = seconds.and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok()) else {
-        return format!("{millis} ms after 1970");
-    };
-    let (hour, minute, second) = at.to_hms();
-    format!("{} {hour:02}:{minute:02}:{second:02} UTC", at.date())
+    match seconds.and_then(|seconds| Timestamp::from_second(seconds).ok()) {
+        Some(at) => at.strftime("%Y-%m-%d %H:%M:%S UTC").to_string(),
+        None => format!("{millis} ms after 1970"),
+    }
 }
 
 /// A time span in its two largest units, without a second one that is zero.
@@ -87,6 +86,15 @@ pub fn printable_json(json: &str) -> String {
     out
 }
 
+/// Quotes text as one shell word. Text that [`printable`] would change gets the escapes of `$'...'`, so that the
+/// command is safe to print and still works when pasted.
+pub fn shell_word(text: &str) -> String {
+    match shlex::try_quote(text) {
+        Ok(word) if !text.contains(controls_terminal) => word.into_owned(),
+        _ => format!("$'{}'", text.as_bytes().escape_ascii()),
+    }
+}
+
 fn controls_terminal(c: char) -> bool {
     (c.is_control() && c != '\n') || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
@@ -103,6 +111,22 @@ pub fn list_or(items: &[String], empty: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shell_word_parses_back_to_its_text() {
+        assert_eq!(shell_word("-a/b.c"), "-a/b.c");
+        for text in ["", "a b", "it's $x", "`a`\\\"", "~/*", "caf\u{e9}"] {
+            let word = shell_word(text);
+            assert_ne!(word, text);
+            assert_eq!(shlex::split(&word), Some(vec![text.to_owned()]));
+        }
+    }
+
+    #[test]
+    fn a_shell_word_escapes_control_characters() {
+        assert_eq!(shell_word("it's\r\u{1b}[2J"), r"$'it\'s\r\x1b[2J'");
+        assert_eq!(shell_word("a\u{202e}"), r"$'a\xe2\x80\xae'");
+    }
 
     #[test]
     fn only_one_is_singular() {

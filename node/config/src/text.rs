@@ -1,16 +1,23 @@
 //! Decodes configuration files and finds characters that look like YAML syntax but are not.
 
 use std::io::{self, Read};
+
+use encoding_rs::{Encoding, UTF_8};
+
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which Windows PowerShell writes.
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
-    let text = match bytes {
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => Some(utf8(bytes)?),
-    };
-    // NUL characters indicate UTF-32, UTF-16 without a byte order mark, or a binary file.
-    text.filter(|text| !text.contains('\0'))
-        .ok_or_else(|| "the encoding is not recognized; save the file as UTF-8".to_owned())
+    let (encoding, mark_length) = Encoding::for_bom(bytes).unwrap_or((UTF_8, 0));
+    let content = &bytes[mark_length..];
+    match encoding.decode_without_bom_handling_and_without_replacement(content) {
+        // NUL characters indicate UTF-32, UTF-16 without a byte order mark, or a binary file.
+        Some(text) if !text.contains('\0') => Ok(text.into_owned()),
+        None if encoding == UTF_8 => {
+            let valid = &content[..Encoding::utf8_valid_up_to(content)];
+            let line = valid.split(|byte| *byte == b'\n').count();
+            Err(format!("line {line} is not valid UTF-8; save the file as UTF-8"))
+        }
+        _ => Err("the encoding is not recognized; save the file as UTF-8".to_owned()),
+    }
 }
 
 #[doc(hidden)]
@@ -32,19 +39,6 @@ pub fn decode_text(file: impl Read, limit: u64) -> io::Result<String> {
     }
     let text = decode(&bytes).map_err(io::Error::other)?;
     Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
-}
-
-fn utf8(bytes: &[u8]) -> Result<String, String> {
-    std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
-        let line = bytes[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
-        format!("line {line} is not valid UTF-8; save the file as UTF-8")
-    })
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-    String::from_utf16(&units).ok().filter(|_| rest.is_empty())
 }
 
 /// Describes the first of each kind of lookalike outside comments. Such characters come from web pages and word

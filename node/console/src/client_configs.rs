@@ -1,6 +1,7 @@
 //! Ready configurations for S3 clients.
 
 use maud::{Markup, html};
+use node_common::human::shell_word;
 
 use crate::context::ConsoleContext;
 use crate::html::{code_block, prose};
@@ -116,7 +117,7 @@ impl Endpoint {
 }
 
 fn export(name: &str, value: &str) -> String {
-    format!("export {name}='{}'\n", value.replace('\'', r"'\''"))
+    format!("export {name}={}\n", shell_word(value))
 }
 
 fn assign(name: &str, value: &str) -> String {
@@ -145,17 +146,17 @@ mod tests {
         assert!(
             endpoint
                 .shell(&key)
-                .ends_with("\nexport AWS_SESSION_TOKEN='token'\n")
+                .ends_with("\nexport AWS_SESSION_TOKEN=token\n")
         );
         assert!(endpoint.rclone(&key).ends_with("\nsession_token = token\n"));
         assert_eq!(
             endpoint.mc(&key),
-            "export MC_HOST_holdfast='https://id:secret:token@s3.invalid'\n"
+            "export MC_HOST_holdfast=https://id:secret:token@s3.invalid\n"
         );
     }
 
     #[test]
     fn shell_values_are_quoted() {
-        assert_eq!(export("A", "it's $x"), "export A='it'\\''s $x'\n");
+        assert_eq!(export("A", "it's $x"), "export A=\"it's \"'$x'\n");
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use api_admin::proto::{RestoreObjectsRequest, RestorePlan, RestoreRequest};
 use clap::Args;
-use node_common::human::{counted, printable};
+use node_common::human::{counted, printable, shell_word};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, timeout};
 
@@ -341,19 +341,6 @@ fn command_line(bucket: &str, request: &RestoreRequest) -> String {
     words.join(" ")
 }
 
-fn shell_word(text: &str) -> String {
-    if text
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c))
-    {
-        text.to_owned()
-    } else if printable(text) == text {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    } else {
-        format!("$'{}'", text.as_bytes().escape_ascii())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -403,7 +390,11 @@ mod tests {
         let mut request = RestoreRequest::default();
         request.at_ms = Some(1000);
         request.remove_new = true;
-        for (prefix, word) in [("-a/", "-a/"), ("it's $x", r"'it'\''s $x'"), ("a\tb", r"$'a\tb'")] {
+        for (prefix, word) in [
+            ("-a/", "-a/"),
+            ("it's $x", r#""it's "'$x'"#),
+            ("a\tb", r"$'a\tb'"),
+        ] {
             request.prefix = prefix.to_owned();
             let expected =
                 format!("holdfast admin undelete b --at 1970-01-01T00:00:01Z --prefix={word} --remove-new");

@@ -10,8 +10,8 @@
 //! No value is truncated or split within a word, so ids and keys can be copied.
 
 use comfy_table::{ColumnConstraint, Row, Table};
-use console::measure_text_width;
 use node_common::human::printable;
+use textwrap::core::display_width;
 
 use super::GAP;
 use super::UNKNOWN;
@@ -37,7 +37,7 @@ impl Column {
 
     fn min_width(&self) -> usize {
         let lines = self.cells.iter().flat_map(|cell| cell.lines());
-        let word_widths = lines.flat_map(words).map(measure_text_width);
+        let word_widths = lines.flat_map(words).map(|word| word.width);
         word_widths.fold(MIN_WRAPPED_WIDTH, usize::max)
     }
 }
@@ -130,7 +130,7 @@ fn grid(source: &Table, columns: &[Column]) -> Table {
 
 /// A paragraph for each row, with the titles on the left.
 fn records(columns: &[Column], width: usize) -> String {
-    let title_widths = columns.iter().map(|column| measure_text_width(&column.title));
+    let title_widths = columns.iter().map(|column| display_width(&column.title));
     let margin = title_widths.max().unwrap_or(0) + usize::from(GAP);
     let mut paragraphs = Vec::new();
     let row_count = columns.first().map_or(0, |column| column.cells.len());

@@ -53,29 +53,41 @@ pub(crate) fn full_text(table: &Table) -> String {
 
 /// Formats rows as CSV. A cell that a spreadsheet would run as a formula gets a leading apostrophe.
 pub(crate) fn csv(titles: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
-    let cell = |text: &String| {
-        let guard = if text.trim_start().starts_with(['=', '+', '-', '@']) {
-            "'"
-        } else {
-            ""
-        };
-        if text.contains([',', ';', '"', '\n']) {
-            format!("\"{guard}{}\"", text.replace('"', "\"\""))
-        } else {
-            format!("{guard}{text}")
-        }
-    };
-    let lines = rows.map(|row| row.iter().map(cell).collect::<Vec<_>>().join(","));
-    [titles.join(",")]
-        .into_iter()
-        .chain(lines)
-        .collect::<Vec<_>>()
-        .join("\n")
+    let mut bytes = Vec::new();
+    // The writer quotes cells that contain the comment character. Some spreadsheets split cells at semicolons.
+    let mut writer = csv::WriterBuilder::new()
+        .comment(Some(b';'))
+        .flexible(true)
+        .from_writer(&mut bytes);
+    // Writing to memory cannot fail, and dropping the writer flushes it.
+    let _ = writer.write_record(titles);
+    for row in rows {
+        let _ = writer.write_record(row.into_iter().map(guard_formula));
+    }
+    drop(writer);
+    String::from_utf8_lossy(&bytes).trim_end_matches('\n').to_owned()
+}
+
+fn guard_formula(cell: String) -> String {
+    if cell.trim_start().starts_with(['=', '+', '-', '@']) {
+        format!("'{cell}")
+    } else {
+        cell
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn csv_quotes_line_breaks_and_semicolons() {
+        let row = ["a\r=1", "b\nc", "d;=1"].map(String::from).to_vec();
+        assert_eq!(
+            csv(&["a", "b", "c"], [row].into_iter()),
+            "a,b,c\n\"a\r=1\",\"b\nc\",\"d;=1\""
+        );
+    }
 
     #[test]
     fn csv_cells_stay_text() {

@@ -39,6 +39,9 @@ fn other_encodings_are_refused_with_a_remedy() {
     for (bytes, expected) in [
         (b"a: 1\n# caf\xe9\n".to_vec(), "line 2 is not valid UTF-8"),
         (utf16(MINIMAL, u16::to_le_bytes), "the encoding is not recognized"),
+        // Half of a surrogate pair, and half of a code unit.
+        (b"\xff\xfea\0\0\xd8".to_vec(), "the encoding is not recognized"),
+        (b"\xff\xfea\0b".to_vec(), "the encoding is not recognized"),
     ] {
         let found = load_bytes(&bytes).unwrap_err().to_string();
         assert!(

@@ -361,7 +361,7 @@ mod tests {
         assert!(!folder.path().join(CREDENTIALS).exists());
         let words = words(&demo, "127.0.0.1:1");
         assert!(
-            words.contains(r"AWS_SECRET_ACCESS_KEY='it'\''s $ecret'"),
+            words.contains(r#"AWS_SECRET_ACCESS_KEY="it's "'$ecret'"#),
             "{words}"
         );
     }

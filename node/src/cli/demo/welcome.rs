@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
+use node_common::human::shell_word;
 use node_config::CredentialSettings;
 
 use super::BUCKET;
@@ -111,14 +112,4 @@ impl fmt::Display for Words<'_> {
         }
         f.write_str("Ctrl-C stops the demo. Its data is kept for the next run.\n")
     }
-}
-
-/// Quotes text as a single shell word.
-fn shell_word(text: &str) -> String {
-    let plain =
-        |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.' | b'/' | b'+' | b'=');
-    if !text.is_empty() && text.bytes().all(plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }

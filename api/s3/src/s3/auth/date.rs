@@ -1,8 +1,8 @@
 //! The date of a signature.
 
-use std::fmt::Write as _;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
@@ -44,8 +44,8 @@ impl AmzDate {
     /// Reads the value of a `Date` header.
     pub(super) fn parse_http(text: &str) -> Option<Self> {
         let seconds = i64::try_from(crate::s3::time::parse_http_date(text)?.0 / 1000).ok()?;
-        let mut basic = String::with_capacity(16);
-        write_basic(&mut basic, seconds)?;
+        let time = Timestamp::from_second(seconds).ok()?;
+        let basic = time.strftime("%Y%m%dT%H%M%SZ").to_string();
         Some(Self {
             text: basic.as_bytes().try_into().ok()?,
             seconds,
@@ -88,39 +88,9 @@ pub(super) fn unix_seconds(time: SystemTime) -> i64 {
 
 /// A time as error bodies of S3 write it: `2013-05-24T00:00:00Z`.
 pub(super) fn extended(seconds: i64) -> String {
-    let Some(time) = utc(seconds) else {
-        return String::new();
-    };
-    let year = time.year();
-    let month = time.month();
-    let day = time.day();
-    format!(
-        "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z",
-        time.hour(),
-        time.minute(),
-        time.second()
-    )
-}
-
-fn write_basic(text: &mut String, seconds: i64) -> Option<()> {
-    let time = utc(seconds)?;
-    let year = time.year();
-    let month = time.month();
-    let day = time.day();
-    write!(
-        text,
-        "{year:04}{month:02}{day:02}T{:02}{:02}{:02}Z",
-        time.hour(),
-        time.minute(),
-        time.second()
-    )
-    .ok()
-}
-
-fn utc(seconds: i64) -> Option<DateTime> {
-    jiff::Timestamp::from_second(seconds)
-        .ok()
-        .map(|time| TimeZone::UTC.to_datetime(time))
+    Timestamp::from_second(seconds)
+        .map(|time| time.to_string())
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
