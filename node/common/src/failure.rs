@@ -11,6 +11,9 @@ pub enum Failure {
     /// Every start will end like this one until an operator has done something.
     #[error("{0}")]
     ForOperator(String),
+    /// The next start heals it, so the process restarts itself.
+    #[error("{0}")]
+    Restart(String),
 }
 
 /// An error with its causes in one line.

@@ -2,7 +2,8 @@
 
 pub(crate) mod wording;
 
-use api_s3::port::{Denial, Error};
+use api_s3::documents::Denial;
+use api_s3::port::Error;
 use http::StatusCode;
 use node_admin::base::error as admin;
 use node_admin::base::service::Seen;

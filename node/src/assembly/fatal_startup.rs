@@ -7,25 +7,15 @@
 use std::error::Error;
 
 use node_server::lifecycle::{AssembleError, Failure, chain};
-use node_server::supervisor::RunError;
 use raft::{FatalCause, OpenSessionError};
 
 /// Classifies a fatal error of the metadata store.
 pub(super) fn failure(cause: &FatalCause) -> Failure {
     match cause {
         FatalCause::Removed => Failure::ForOperator(cause.to_string()),
+        FatalCause::Restart(_) => Failure::Restart(cause.to_string()),
         _ => Failure::Passing(cause.to_string()),
     }
-}
-
-/// Whether the process has ended with [`FatalCause::Restart`]. `Failure` is a released type that cannot say so.
-pub(crate) fn is_restart(error: &RunError) -> bool {
-    let failure = match error {
-        RunError::Failed(failure) => Some(failure),
-        RunError::Assemble(error) => error.downcast_ref::<Failure>(),
-        _ => None,
-    };
-    matches!(failure, Some(Failure::Passing(why)) if why.starts_with(&FatalCause::Restart(String::new()).to_string()))
 }
 
 /// Converts a startup error into a [`Failure`] if a restart would fail in the same way.
@@ -55,6 +45,8 @@ fn is_final(error: &(dyn Error + Send + Sync + 'static)) -> bool {
 #[cfg(test)]
 mod tests {
     use std::path::PathBuf;
+
+    use node_server::supervisor::RunError;
 
     use super::*;
 
@@ -98,9 +90,10 @@ mod tests {
     #[test]
     fn only_a_restart_cause_restarts_the_process() {
         let restart = FatalCause::Restart("its metadata is damaged".to_owned());
-        assert!(is_restart(&RunError::Failed(failure(&restart))));
-        assert!(is_restart(&RunError::Assemble(failure(&restart).into())));
+        assert!(RunError::Failed(failure(&restart)).is_restart());
+        assert!(RunError::Assemble(failure(&restart).into()).is_restart());
+        assert!(!RunError::Failed(Failure::Passing(restart.to_string())).is_restart());
         let quoting = FatalCause::CoreStopped(restart.to_string());
-        assert!(!is_restart(&RunError::Failed(failure(&quoting))));
+        assert!(!RunError::Failed(failure(&quoting)).is_restart());
     }
 }

@@ -8,7 +8,7 @@ mod components;
 mod context;
 mod data_path;
 mod digests;
-pub(crate) mod fatal_startup;
+mod fatal_startup;
 mod gauges;
 mod inventory;
 mod pass_through;

@@ -56,8 +56,6 @@ use s3proxy::S3ProxyArgs;
 use serve::StartError;
 use standalone::Standalone;
 
-use crate::assembly::fatal_startup::is_restart;
-
 const REFUSED: u8 = 1;
 const FAILED: u8 = 3;
 /// Listed in `RestartPreventExitStatus=` of the systemd units.
@@ -279,7 +277,7 @@ pub fn run() -> ExitCode {
         Ok(code) => code,
         Err(error) => {
             eprintln!("{}", format_error(&error));
-            if matches!(&error, CommandError::Start(StartError::Run(error)) if is_restart(error)) {
+            if matches!(&error, CommandError::Start(StartError::Run(error)) if error.is_restart()) {
                 eprintln!("holdfast: cannot restart: {}", restart());
             }
             exit_at_once(error.exit_code())

@@ -62,6 +62,15 @@ pub(crate) use xml::NAMESPACE;
 use crate::code::ErrorCode;
 use crate::context::KmsEncryption;
 
+/// A cause of `AccessDenied` that a front end treats specially.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Denial {
+    /// A retention or a legal hold protects the version.
+    ObjectLock,
+    /// A bucket rule would reach keys that its author may not access.
+    RuleExceedsRights,
+}
+
 /// Why a document or header is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -70,12 +79,15 @@ pub struct Invalid {
     pub code: ErrorCode,
     /// The cause, for the client.
     pub message: String,
+    /// The cause of an `AccessDenied`, if a front end treats it specially.
+    pub denial: Option<Denial>,
 }
 
 fn invalid<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Invalid> {
     Err(Invalid {
         code,
         message: message.into(),
+        denial: None,
     })
 }
 

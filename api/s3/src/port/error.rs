@@ -169,6 +169,7 @@ impl Error {
         Self::Refused(crate::documents::Invalid {
             code,
             message: message.into(),
+            denial: None,
         })
     }
 }

@@ -256,7 +256,7 @@ impl From<port::Error> for S3Error {
 }
 
 impl From<Invalid> for S3Error {
-    fn from(Invalid { code, message }: Invalid) -> Self {
+    fn from(Invalid { code, message, .. }: Invalid) -> Self {
         Self::with_message(code, message)
     }
 }

@@ -1,6 +1,7 @@
 //! Error messages in the terms of the console instead of those of the S3 protocol.
 
-use api_s3::port::{Denial, Error};
+use api_s3::documents::Denial;
+use api_s3::port::Error;
 use http::StatusCode;
 
 use super::Problem;

@@ -75,12 +75,21 @@ impl RunError {
     /// Whether every start will end like this one until an operator has done something.
     #[must_use]
     pub fn is_for_operator(&self) -> bool {
-        let failure = match self {
+        matches!(self.failure(), Some(Failure::ForOperator(_)))
+    }
+
+    /// Whether the process should restart itself.
+    #[must_use]
+    pub fn is_restart(&self) -> bool {
+        matches!(self.failure(), Some(Failure::Restart(_)))
+    }
+
+    fn failure(&self) -> Option<&Failure> {
+        match self {
             Self::Failed(failure) => Some(failure),
-            Self::Assemble(error) => error.downcast_ref::<Failure>(),
+            Self::Assemble(error) => error.downcast_ref(),
             _ => None,
-        };
-        matches!(failure, Some(Failure::ForOperator(_)))
+        }
     }
 }
 

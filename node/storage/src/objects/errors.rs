@@ -1,6 +1,7 @@
 //! Logs internal errors and maps them to client errors.
 
-use api_s3::port::{Condition, Denial, Error, PartNumber, WriteConditions};
+use api_s3::documents::Denial;
+use api_s3::port::{Condition, Error, PartNumber, WriteConditions};
 use api_s3::s3::ErrorCode;
 use raft::{ExecuteError, NotInMemory};
 use raft_machine::Fault;
@@ -303,7 +304,7 @@ pub(crate) fn rejected(command: &'static str, rejection: Rejection, conditions: 
             None => Error::Internal,
         },
         Rejection::Locked => Denial::ObjectLock.error(
-            "this version with a retention or a legal hold; HeadObject shows which. A governance \
+            "Object Lock protects this version with a retention or a legal hold; HeadObject shows which. A governance \
              retention can be overridden with x-amz-bypass-governance-retention.",
         ),
         Rejection::NoObjectLock => Error::refused(

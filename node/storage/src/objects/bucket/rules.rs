@@ -1,10 +1,10 @@
 //! Reads and stores the notification, replication and website configurations of buckets.
 
-use api_s3::documents::Permission;
 use api_s3::documents::notification::NotificationRules;
 use api_s3::documents::replication::ReplicationRules;
 use api_s3::documents::website::Website;
-use api_s3::port::{Caller, Denial, Error, Intent, Resource};
+use api_s3::documents::{Denial, Permission};
+use api_s3::port::{Caller, Error, Intent, Resource};
 use api_s3::s3::ErrorCode;
 use raft_machine::{ReadTables, queries};
 use raft_types::document::{KINDS, PutDocument};
@@ -201,8 +201,8 @@ impl Gateway {
             };
             if !decision.allows_whole_prefix() {
                 let action = permission.name();
-                return Err(Denial::RuleExceedsRights.error(&format!(
-                    "{action} for every key with the prefix \"{prefix:.100}\". Narrow the rule, or ask for that access."
+                return Err(Denial::RuleExceedsRights.error(format!(
+                    "This rule needs {action} for every key with the prefix \"{prefix:.100}\". Narrow the rule, or ask for that access."
                 )));
             }
         }

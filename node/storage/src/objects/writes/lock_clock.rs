@@ -6,7 +6,8 @@
 
 use std::time::{Duration, Instant};
 
-use api_s3::port::{Denial, Error};
+use api_s3::documents::Denial;
+use api_s3::port::Error;
 use parking_lot::Mutex;
 use raft_machine::queries;
 use raft_types::commands::AdvanceLockClock;
@@ -45,7 +46,9 @@ impl LockClockLead {
         if !self.forbids(object, new, bypasses_governance) {
             return Ok(());
         }
-        Err(Denial::ObjectLock.error("a version in this request; HeadObject shows when its retention ends."))
+        Err(Denial::ObjectLock.error(
+            "Object Lock protects a version in this request; HeadObject shows when its retention ends.",
+        ))
     }
 }
 
