@@ -4,13 +4,13 @@ use api_admin::proto::{CopiedBucket, CopyBucketRequest, ImportUserRequest, Impor
 use api_s3::documents::{BucketDocuments, Ownership, PublicAccessBlock};
 use bytes::Bytes;
 use node_backend::plain::{BucketDocument as Document, Head, ListQuery, Page, PlainStore};
-use node_backend::{ByteRange, ReadBody, Reply};
+use node_backend::{ByteRange, ErrorKind, Operation, ReadBody, Reply};
 use node_storage::objects::{Access, ReadGranted};
 use node_storage::testing::{Options, World};
 use raft_machine::queries;
 use raft_types::commands::CreateBucket;
 use raft_types::records::{BucketDocumentKind, BucketRecord, Versioning};
-use raft_types::{BucketName, Command, PrincipalName};
+use raft_types::{BackendName, BucketName, Command, PrincipalName};
 
 use super::{admin_service, file};
 use crate::AdminService;
@@ -238,7 +238,10 @@ async fn documents_that_the_source_removed_are_listed() {
 
 /// A source that blocks all public access, and has disabled ACLs.
 #[derive(Debug)]
-struct RestrictedSource;
+struct RestrictedSource {
+    /// Whether the key may read these settings.
+    is_readable: bool,
+}
 
 impl RestrictedSource {
     fn text(document: Document) -> Option<String> {
@@ -272,7 +275,13 @@ impl PlainStore for RestrictedSource {
     }
 
     fn document(&self, document: Document) -> Reply<'_, Option<Bytes>> {
-        Box::pin(async move { Ok(Self::text(document).map(Bytes::from)) })
+        let result = if self.is_readable {
+            Ok(Self::text(document).map(Bytes::from))
+        } else {
+            let name = std::sync::Arc::new(BackendName::new("old").unwrap());
+            Err(node_backend::Error::new(ErrorKind::Denied, Operation::Get, &name))
+        };
+        Box::pin(async move { result })
     }
 }
 
@@ -303,7 +312,8 @@ async fn public_access_block_and_ownership_are_copied() {
 
 #[tokio::test]
 async fn a_single_bucket_gets_the_restrictions_unless_it_is_in_use() {
-    for is_public in [false, true] {
+    for (is_public, is_readable) in [(false, true), (true, true), (false, false), (true, false)] {
+        let source = RestrictedSource { is_readable };
         let node = Fixture::new().await;
         node.copy(|request| request.allow_public = is_public)
             .await
@@ -311,7 +321,7 @@ async fn a_single_bucket_gets_the_restrictions_unless_it_is_in_use() {
         let name = BucketName::new("photos").unwrap();
         let found = queries::bucket_by_name(node.world.view().await.tables(), &name);
         let (id, _) = found.unwrap().unwrap();
-        let result = Box::pin(node.service.copy_restrictions(&RestrictedSource, id, "photos")).await;
+        let result = Box::pin(node.service.copy_restrictions(&source, id, "photos")).await;
         assert_eq!(result.is_err(), is_public, "{result:?}");
         let (_, documents) = node.bucket().await.unwrap();
         assert_eq!(documents.block == PublicAccessBlock::ALL, !is_public);

@@ -2,7 +2,7 @@
 //!
 //! The admin has created and configured that bucket, so its own settings stay, and nothing else is copied.
 
-use api_s3::documents::BucketDocuments;
+use api_s3::documents::{BucketDocuments, Ownership, PublicAccessBlock};
 use node_backend::plain::{BucketDocument as Document, PlainStore};
 use node_server::lifecycle::chain;
 use node_storage::objects::retried;
@@ -20,7 +20,8 @@ const RESTRICTIONS: [(Document, BucketDocumentKind); 2] = [
 ];
 
 impl AdminService {
-    /// Gives a bucket the restrictions of its source that it lacks. Returns a warning for each that cannot be read.
+    /// Gives a bucket the restrictions of its source that it lacks. One that cannot be read is taken to be the
+    /// strictest, so that a key that may read only objects is enough, and nothing is exposed. Returns a warning for each.
     pub(crate) async fn copy_restrictions(
         &self,
         store: &dyn PlainStore,
@@ -30,6 +31,9 @@ impl AdminService {
         let view = self.metadata.local();
         let stored = queries::bucket_documents(&view, bucket)?;
         let here = parse(name, stored)?;
+        let counters = queries::bucket_counters(&view, bucket)?;
+        let is_in_use =
+            counters.objects > 0 || counters.versions > 0 || here.is_public() || !here.grants.is_empty();
         let mut source = SourceBucket::new(name);
         let mut warnings = Vec::new();
         for (document, kind) in RESTRICTIONS {
@@ -37,21 +41,25 @@ impl AdminService {
                 continue;
             }
             let setting = document.sub_resource();
-            match retried(|| store.document(document)).await {
-                Ok(None) => {}
-                Ok(Some(text)) => source
-                    .add(document, &String::from_utf8_lossy(&text))
-                    .map_err(|why| not_copied(setting, name, &why))?,
-                // A key that may read only objects is enough for such a migration.
-                Err(error) => warnings.push(format!(
-                    "cannot read the source's {setting} ({}); if it has one, put it on bucket {name}",
-                    chain(&error)
-                )),
-            }
+            let text = match retried(|| store.document(document)).await {
+                Ok(None) => continue,
+                Ok(Some(text)) => String::from_utf8_lossy(&text).into_owned(),
+                Err(error) => {
+                    let unread = format!("cannot read the source's {setting} ({})", chain(&error));
+                    if is_in_use {
+                        return Err(Error::Refused(format!(
+                            "{unread}. Allow its key to read that, or {}",
+                            remedy(setting, name)
+                        )));
+                    }
+                    warnings.push(format!("{unread}, so bucket {name} gets the strictest one; change it with an S3 client if you need to"));
+                    strictest(kind)
+                }
+            };
+            source
+                .add(document, &text)
+                .map_err(|why| not_copied(setting, name, &why))?;
         }
-        let counters = queries::bucket_counters(&view, bucket)?;
-        let is_in_use =
-            counters.objects > 0 || counters.versions > 0 || here.is_public() || !here.grants.is_empty();
         let mut missing = Vec::new();
         for (setting, document) in source.documents {
             if document.kind == BucketDocumentKind::Ownership
@@ -76,9 +84,25 @@ fn parse(bucket: &str, documents: Vec<BucketDocument>) -> Result<BucketDocuments
     BucketDocuments::parse(bucket, documents).map_err(|error| Error::Internal(error.message))
 }
 
+/// The settings of a new bucket at AWS.
+fn strictest(kind: BucketDocumentKind) -> String {
+    if kind == BucketDocumentKind::Ownership {
+        Ownership::BucketOwnerEnforced.document()
+    } else {
+        PublicAccessBlock::ALL.document()
+    }
+}
+
 fn not_copied(setting: &str, bucket: &str, why: &str) -> Error {
     Error::Refused(format!(
-        "the source's {setting} cannot be copied: {why}. Put the {setting} that you want on bucket {bucket} with an S3 \
-         client, even one that allows everything, and run this again"
+        "the source's {setting} cannot be copied: {why}; {}",
+        remedy(setting, bucket)
     ))
+}
+
+fn remedy(setting: &str, bucket: &str) -> String {
+    format!(
+        "put the {setting} that you want on bucket {bucket} with an S3 client, even one that allows everything, and run \
+         this again"
+    )
 }
