@@ -25,7 +25,6 @@
 )]
 
 mod build;
-mod compat;
 mod load;
 mod parse;
 mod places;

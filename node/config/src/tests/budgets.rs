@@ -25,7 +25,7 @@ fn a_profile_supplies_request_classes_that_survive_replication() {
         }]
     );
     assert_eq!(own.price.unwrap().per_request, [0.0, 0.0, 0.0, 0.0, 4.5e-6]);
-    assert!(settings.features().contains(&Feature::Budgets));
+    assert!(settings.required_features().contains(&Feature::Budgets));
     let stored = ClusterSettings::read(str::from_utf8(settings.document()).unwrap()).unwrap();
     assert_eq!(stored.budgets, settings.budgets);
 }
@@ -75,7 +75,7 @@ fn settings_that_the_first_release_stored_need_no_new_feature() {
     let document = "server: {max_concurrent_requests: 0}\nrate_limit: {enabled: false}\nrebalance: {enabled: false}\n\
                     circuit_breaker: {degraded_reads: false}\nintegrity: {enabled: false, scrubber_interval: 0s}\n\
                     backends: [{name: a, path: /a, api_request_limit: 0}]\nbuckets: [{name: abc, max_multipart_uploads: 0}]";
-    assert_eq!(ClusterSettings::read(document).unwrap().features(), []);
+    assert_eq!(ClusterSettings::read(document).unwrap().required_features(), []);
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn every_class_can_be_coded() {
         assert_eq!(definition.coding, Some(Coding { data: 2, parity: 1 }));
         assert_eq!(definition.min_size, 4 << 20);
         assert_eq!(settings.largest_factor(), 2);
-        assert_eq!(settings.features_v2(), [Feature::StorageClasses]);
+        assert_eq!(settings.required_features(), [Feature::StorageClasses]);
     }
 }
 
@@ -83,7 +83,7 @@ fn buckets_override_the_defaults() {
 
 #[test]
 fn default_compression_needs_no_level() {
-    let features = |yaml: &str| super::minimal(yaml).config.cluster.features_v2();
+    let features = |yaml: &str| super::minimal(yaml).config.cluster.required_features();
     assert!(features("compression: {enabled: false, min_size: 4096}").is_empty());
     assert_eq!(features("compression: {level: best}"), [Feature::Compression]);
 }

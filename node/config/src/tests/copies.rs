@@ -45,12 +45,12 @@ fn only_what_the_earlier_release_refuses_needs_the_feature() {
         "replication: {write_copies_strict: true}",
         "routing_strategy: spread",
     ] {
-        assert_eq!(over_three(yaml).features(), [Feature::Copies], "{yaml}");
+        assert_eq!(over_three(yaml).required_features(), [Feature::Copies], "{yaml}");
     }
     let with_domain = load("backends: [{name: a, path: /a, domain: cellar}]").unwrap();
-    assert_eq!(with_domain.config.cluster.features(), [Feature::Copies]);
+    assert_eq!(with_domain.config.cluster.required_features(), [Feature::Copies]);
     let accepted = "replication: {batch_size: 7}\nbackend_circuit_breaker: {open_timeout: 5m}";
-    assert_eq!(over_three(accepted).features(), []);
+    assert_eq!(over_three(accepted).required_features(), []);
 }
 
 #[test]

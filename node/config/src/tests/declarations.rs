@@ -122,10 +122,10 @@ fn each_key_needs_level_6() {
         scoped.as_str(),
     ] {
         let settings = minimal(&bucket(keys)).config.cluster;
-        assert_eq!(settings.features_v2(), [Feature::Declarations], "{keys}");
+        assert_eq!(settings.required_features(), [Feature::Declarations], "{keys}");
     }
     let plain = minimal(&bucket(&format!("credentials: [{{{KEY}}}]")));
-    assert!(plain.config.cluster.features_v2().is_empty());
+    assert!(plain.config.cluster.required_features().is_empty());
 }
 
 #[test]

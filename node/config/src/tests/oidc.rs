@@ -73,7 +73,7 @@ fn client_secret_is_redacted_and_kept() {
 
 #[test]
 fn even_an_empty_list_needs_level_6() {
-    let features = |yaml: &str| minimal(yaml).config.cluster.features_v2();
+    let features = |yaml: &str| minimal(yaml).config.cluster.required_features();
     assert!(features("").is_empty());
     assert_eq!(features("oidc: {roles: []}"), [Feature::SingleSignOn]);
 }

@@ -74,7 +74,7 @@ fn the_secret_stays_out_of_what_the_cluster_keeps() {
         node.backend_secrets.get(&cluster.backends[0].name),
         Some(AccessKey::new("k", "canary"))
     );
-    assert_eq!(cluster.features(), [raft_types::Feature::S3Backends]);
+    assert_eq!(cluster.required_features(), [raft_types::Feature::S3Backends]);
 }
 
 #[test]
