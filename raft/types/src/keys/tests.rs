@@ -1,3 +1,5 @@
+mod later_layouts;
+
 use std::cmp::Reverse;
 use std::fmt::Debug;
 
@@ -558,6 +560,7 @@ fn the_bytes_of_every_layout_are_those_that_were_released() {
         assert_eq!(hex::encode(found), *expected);
     }
     let mut tables: Vec<u8> = layouts.iter().map(|(key, _)| key[0]).collect();
+    tables.extend(later_layouts::layouts().iter().map(|(key, _)| key[0]));
     tables.sort_unstable();
     tables.dedup();
     let all: Vec<u8> = Table::ALL.iter().map(|table| table.number()).collect();

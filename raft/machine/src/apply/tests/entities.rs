@@ -5,10 +5,10 @@ use raft_types::keys::Table;
 use raft_types::records::UserRecord;
 use raft_types::teams::EntityKind::{Group, Policy, User};
 use raft_types::teams::{EntityKind, EntityRecord, MAX_ENTITY_BYTES, NamedText, PutEntity};
-use raft_types::{Command, FeatureLevel, Rejection};
+use raft_types::{Command, Envelope, FeatureLevel, Rejection};
 
 use super::fixture::Machine;
-use crate::{queries, teams};
+use crate::{Effect, queries, teams};
 
 fn put(machine: &Machine, kind: EntityKind, entity: Option<EntityRecord>) -> Command {
     Command::PutEntity(Box::new(PutEntity {
@@ -46,6 +46,16 @@ fn level_7_writes_no_entity_and_no_revision() {
     put_user(&mut machine, Some(UserRecord::default()));
     put_user(&mut machine, None);
     assert_eq!(teams::revision(&machine.tables).unwrap(), 0);
+}
+
+#[test]
+fn change_emits_the_effect_of_its_table() {
+    let mut machine = Machine::ready();
+    let command = create(&machine, Policy);
+    let seq = machine.session.next;
+    let envelope = Envelope::numbered(machine.session.id, seq, seq, command);
+    let effects = machine.apply(&envelope).unwrap().effects;
+    assert!(effects.contains(&Effect::Changed(Table::Entities)), "{effects:?}");
 }
 
 #[test]

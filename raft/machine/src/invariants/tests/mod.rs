@@ -193,6 +193,19 @@ fn i6_finds_outcomes_outside_of_the_window() {
 }
 
 #[test]
+fn world_holds_outcomes_as_stored() {
+    let key = OutcomeKey {
+        session: SessionId(1),
+        seq: 5,
+    };
+    let outcome = raft_types::Outcome::Rejected(raft_types::Rejection::Standby);
+    let mut state = sound();
+    state.put(&key, &outcome);
+    let world = super::World::read(&state.0).unwrap();
+    assert_eq!(world.outcomes[&key], outcome);
+}
+
+#[test]
 fn i7_finds_unknown_epochs_and_incarnations() {
     breaks("I7", |state| {
         let replicas = vec![Replica {

@@ -120,7 +120,7 @@ const REJECTIONS: [&str; 44] = [
     "UploadExists",
 ];
 
-/// Tables that these histories do not write. Findings, reservations, transfers, documents and events have their own.
+/// Tables that these histories do not write. Optional features, such as transfers and history, have their own.
 const UNREACHED: &[Table] = &[
     Table::Findings,
     Table::Transfers,
@@ -136,6 +136,33 @@ const UNREACHED: &[Table] = &[
     Table::Relabels,
     Table::BucketDocuments,
     Table::Events,
+    Table::People,
+    Table::History,
+    Table::RemovedVersions,
+    Table::Removals,
+    Table::TimeMarks,
+    Table::Snapshots,
+    Table::DroppedDocuments,
+    Table::Documents,
+    Table::WebsiteHosts,
+    Table::Feeds,
+    Table::FeedEvents,
+    Table::FormerRules,
+    Table::Sites,
+    Table::Tracked,
+    Table::Pending,
+    Table::Received,
+    Table::SiteReports,
+    Table::NamedKeys,
+    Table::Replacement,
+    Table::Revoked,
+    Table::SettingsFile,
+    Table::Entities,
+    Table::PublicIds,
+    Table::PublicIndex,
+    Table::Pair,
+    Table::Mirrored,
+    Table::UnsentRemovals,
 ];
 
 /// The name of a variant: what stands before its fields.

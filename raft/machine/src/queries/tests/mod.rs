@@ -2,6 +2,7 @@
 
 mod objects;
 mod reads;
+mod tables;
 mod uploads;
 mod versions;
 
