@@ -7,7 +7,8 @@ use openraft::errors::{InitializeError, RaftError};
 use raft_machine::queries;
 use raft_types::commands::{BindCluster, BoundNode};
 use raft_types::{
-    ClusterId, EncryptionDomain, Envelope, FeatureLevel, Incarnation, IncarnationCounter, Outcome, Record,
+    ClusterId, EncryptionDomain, Envelope, FeatureLevel, Incarnation, IncarnationCounter, Outcome, Proposal,
+    Record,
 };
 
 use super::{Node, NodeOptions};
@@ -172,7 +173,7 @@ async fn bind(handle: &MetadataHandle, membership: &Membership) -> Result<(), Er
         nodes: nodes.collect(),
         feature_level: Some(FeatureLevel::NEWEST),
     };
-    let envelope = Envelope::new(raft_types::Proposal::BindCluster(command)).encode();
+    let envelope = Envelope::new(Proposal::BindCluster(command)).encode();
     loop {
         if let Some(bound) = bound_cluster(handle).await? {
             return check(handle, bound).await;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use proptest::prelude::*;
 use raft_machine::{EntryContext, MemoryTables, Transaction, queries};
-use raft_types::{BucketName, MillisUtc, NodeId, Record};
+use raft_types::{BucketName, MillisUtc, NodeId, Proposal, Record};
 
 use super::*;
 use crate::testing::history::{self, CLUSTER, create_bucket};
@@ -351,7 +351,7 @@ async fn open_retries_and_rejects_a_superseded_boot() {
 fn an_envelope_of_a_session_can_be_read_back() {
     let bytes = history::numbered(7, 3, 2, create_bucket("bucket"));
     let envelope = Envelope::decode(bytes).unwrap();
-    let raft_types::Proposal::Numbered(numbered) = envelope.proposal else {
+    let Proposal::Numbered(numbered) = envelope.proposal else {
         panic!()
     };
     assert_eq!(

@@ -312,7 +312,7 @@ async fn many_rows_in_one_call_are_written_in_several_batches_and_all_arrive() {
             let seq = 4 + 2 * index;
             let commands = vec![
                 history::numbered(1, seq, seq, history::create_bucket(&name(index))),
-                history::numbered(1, seq + 1, seq, raft_types::Command::ProposeSettings(settings)),
+                history::numbered(1, seq + 1, seq, Command::ProposeSettings(settings)),
             ];
             entry(1, index, 0, commands)
         });

@@ -13,7 +13,7 @@ use node_server::lifecycle::chain;
 use node_storage::objects::ReadGranted;
 use raft::View;
 use raft_machine::queries;
-use raft_types::commands::{BucketTarget, ConfigureBucket, Edit, SetBucketOwner};
+use raft_types::commands::{Batch, BucketTarget, ConfigureBucket, Edit, SetBucketOwner};
 use raft_types::document::KINDS;
 use raft_types::records::{
     BucketDocument, BucketDocumentKind, BucketRecord, FormerNameRecord, Grantee, NameKind,
@@ -101,7 +101,7 @@ impl Tenants for Administrator {
         if !request.get_ref().lift && service.local_pair().is_some() {
             // A site admits a batch in every role, and the catalog keeps the narrower rights.
             let commands = vec![command];
-            command = Command::Batch(raft_types::commands::Batch { commands });
+            command = Command::Batch(Batch { commands });
         }
         service.change_bucket(command).await?;
         audit!(INFO, "admin.bucket_configure", %admin, bucket = %bucket.name, owner = %bucket.owner, action = "s3:PutBucketPublicAccessBlock", lifted = request.get_ref().lift, "admin changed the configuration of a bucket");

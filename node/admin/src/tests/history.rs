@@ -11,7 +11,7 @@ use node_storage::testing::{Options, TestBody, World, bytes};
 use raft_types::commands::{BucketTarget, ConfigureBucket};
 use raft_types::document::PutDocument;
 use raft_types::named_key::KeyName;
-use raft_types::records::{BucketDocument, BucketDocumentKind};
+use raft_types::records::{BucketDocument, BucketDocumentKind, DocumentKind};
 use raft_types::replication::ReplicationChange;
 use raft_types::{BucketId, Command, Outcome};
 use serde::de::DeserializeOwned;
@@ -318,24 +318,9 @@ async fn plan_names_the_rules_that_send_objects_away() {
     let enabled = ReplicationRules::whole_bucket("peer", "bucket").to_xml();
     let disabled = enabled.replace("Enabled", "Disabled");
     for (kind, text, words, warns) in [
-        (
-            raft_types::records::DocumentKind::Notification,
-            events.to_owned(),
-            "target hook",
-            true,
-        ),
-        (
-            raft_types::records::DocumentKind::Replication,
-            enabled,
-            "replication rules",
-            true,
-        ),
-        (
-            raft_types::records::DocumentKind::Replication,
-            disabled,
-            "replication rules",
-            false,
-        ),
+        (DocumentKind::Notification, events.to_owned(), "target hook", true),
+        (DocumentKind::Replication, enabled, "replication rules", true),
+        (DocumentKind::Replication, disabled, "replication rules", false),
     ] {
         let command = Command::PutDocument(Box::new(PutDocument {
             bucket: BucketId(planned.bucket_id),

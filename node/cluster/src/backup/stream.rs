@@ -31,7 +31,7 @@ pub enum BackupError {
     Announce(#[from] ExecuteError),
     /// The cluster returned an unexpected outcome.
     #[error("unexpected outcome of registering the backup: {0:?}")]
-    Refused(raft_types::Outcome),
+    Refused(Outcome),
     /// No such backup was taken.
     #[error("no backup can contain log entry {0}: the cluster has not reached that index")]
     Unknown(u64),
@@ -69,7 +69,7 @@ impl Backup {
             .await?
         {
             Outcome::Done => {}
-            outcome => return Err(BackupError::Refused(outcome.into())),
+            outcome => return Err(BackupError::Refused(outcome)),
         }
         self.unregistered().await
     }
@@ -97,7 +97,7 @@ impl Backup {
         match self.metadata.execute(complete).await? {
             Outcome::Done => Ok(()),
             Outcome::Rejected(_) => Err(BackupError::Unknown(index)),
-            outcome => Err(BackupError::Refused(outcome.into())),
+            outcome => Err(BackupError::Refused(outcome)),
         }
     }
 }

@@ -12,6 +12,7 @@ use node_storage::testing::{World, bytes, until};
 use raft_machine::{job_rows, queries};
 use raft_types::commands::{ControlJob, JobChange};
 use raft_types::rules::JobRow;
+use raft_types::{Command, Outcome};
 
 use super::seal::SealedPieces;
 use super::*;
@@ -266,11 +267,8 @@ async fn ending_quarantine_deletes_data_unknown_to_the_backup() {
     let end = raft_types::commands::EndQuarantine {
         incarnation: raft_types::IncarnationCounter(1),
     };
-    let ended = new
-        .metadata
-        .execute(raft_types::Command::EndQuarantine(end))
-        .await;
-    assert_eq!(ended.unwrap(), raft_types::Outcome::Done);
+    let ended = new.metadata.execute(Command::EndQuarantine(end)).await;
+    assert_eq!(ended.unwrap(), Outcome::Done);
     sweep().await;
     assert_eq!(new.attempts_on(0).len(), 2);
     assert_eq!(new.get("kept").await.unwrap(), bytes(1, 5_000));
@@ -492,7 +490,7 @@ async fn an_unreadable_backup_is_reported_until_it_is_read_back() {
         fault: Fault::FailBefore(|| node_backend::ErrorKind::Denied),
     });
     for is_unreadable in [true, false] {
-        let run = raft_types::Command::ControlJob(ControlJob {
+        let run = Command::ControlJob(ControlJob {
             job: position::JOB.to_owned(),
             change: JobChange::Run,
         });

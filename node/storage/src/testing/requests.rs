@@ -105,9 +105,9 @@ impl World {
                 name: raft_types::BucketName::new(format!("{prefix}-{number}")).unwrap(),
                 owner: raft_types::PrincipalName::new("tenant").unwrap(),
             };
-            let command = raft_types::Command::CreateBucket(create);
+            let command = Command::CreateBucket(create);
             match self.metadata.execute(command).await.unwrap() {
-                raft_types::Outcome::BucketCreated(id) => ids.push(id),
+                Outcome::BucketCreated(id) => ids.push(id),
                 other => panic!("{other:?}"),
             }
         }

@@ -131,7 +131,7 @@ pub(super) fn destroy<T: ReadTables>(
     super::dropped::delete(context, bucket)?;
     if context.get(&HistoryKey { bucket })?.is_some() {
         context.delete(&HistoryKey { bucket });
-        context.changed(raft_types::keys::Table::History);
+        context.changed(Table::History);
         // The keyring lists deleted buckets that can be restored. Its index notices writes of this row.
         context.delete(&BucketKey { bucket });
     }

@@ -6,7 +6,7 @@ use raft_types::keys::{
     KeyRange, KeyVersionKey, ManifestKey, OutcomeKey, PartKey, ReleaseKey, Table, UploadKey,
 };
 use raft_types::records::{BlobList, DeadUpload, IncidentKind, PartRecord, ReleaseRecord, ReleaseSubject};
-use raft_types::{BucketId, Outcome, PartNumber, Rejection, Released, SessionId, UploadId, limits};
+use raft_types::{BucketId, Feature, Outcome, PartNumber, Rejection, Released, SessionId, UploadId, limits};
 
 use super::context::Context;
 use super::counters::signed;
@@ -41,7 +41,7 @@ pub(super) fn release<T: ReadTables>(
     if record.after != command.after {
         return Err(Rejection::Changed.into());
     }
-    if crate::queries::has_feature(&*context.tx, raft_types::Feature::History)? {
+    if crate::queries::has_feature(&*context.tx, Feature::History)? {
         context.unreferenced_since = record.since;
     }
     let mut walk = Walk {
@@ -248,7 +248,7 @@ impl Walk {
             context.delete(key);
         }
         // Only rotation gives a bucket so many keys that some are left for later steps.
-        if !keys.is_empty() && crate::queries::has_feature(&*context.tx, raft_types::Feature::KeyRotation)? {
+        if !keys.is_empty() && crate::queries::has_feature(&*context.tx, Feature::KeyRotation)? {
             context.changed(Table::Keys);
         }
         for (key, _) in uploads.into_iter().take(uploads_taken) {

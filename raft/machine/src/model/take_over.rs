@@ -4,7 +4,7 @@ use raft_types::commands::{CopiedContent, CopiedOriginal, TakeOver, UploadTarget
 use raft_types::records::{
     Content, DeleteMarker, ObjectRecord, Original, ReleaseSubject, VersionEntry, VersionName, Versioning,
 };
-use raft_types::{BucketId, Outcome, Rejection, TransferId, VersionId};
+use raft_types::{BucketId, Feature, Outcome, Rejection, TransferId, VersionId};
 
 use super::object::check_size;
 use super::{Model, No};
@@ -17,7 +17,7 @@ impl Model {
         command: &TakeOver,
     ) -> Result<Outcome, No> {
         if command.skips_default_retention {
-            self.require(raft_types::Feature::Safeguards)?;
+            self.require(Feature::Safeguards)?;
         }
         if self.original(bucket, id, &command.key) != command.expected {
             return Err(Rejection::Changed.into());

@@ -50,7 +50,6 @@ pub fn incarnations(tables: &impl ReadTables) -> Result<Vec<(IncarnationCounter,
 /// Index of the last entry that changed a small table; 0 if none did. Kept for `buckets`, `backends`,
 /// `settings`, `keys`, `principals` and `nodes`.
 pub fn revision(tables: &impl ReadTables, table: Table) -> Result<u64, Fault> {
-    let table = table.into();
     Ok(rows::get(tables, &RevisionKey { table })?.map_or(0, |revision| revision.index))
 }
 

@@ -7,7 +7,7 @@ use raft_machine::{pair, queries, replication};
 use raft_types::commands::{BucketTarget, ConfigureBucket, SetBucketOwner};
 use raft_types::named_key::KeyName;
 use raft_types::pair::{PairChange, PairState};
-use raft_types::records::{AccessKeyRecord, BucketDocument, BucketDocumentKind, UserRecord};
+use raft_types::records::{AccessKeyRecord, BucketDocument, BucketDocumentKind, DocumentKind, UserRecord};
 use raft_types::replication::ReplicationChange;
 use raft_types::{BucketId, Command, PrincipalName};
 use serde_json::json;
@@ -91,7 +91,7 @@ async fn an_owner_stays_only_if_the_changes_are_ordered() {
         let (draft, report) = branches.spare.restore_over(theirs.view());
         let record = queries::bucket(&draft.view(), BUCKET).unwrap().unwrap();
         assert_eq!(record.owner.as_str(), expected, "{report:?}");
-        let kind = raft_types::records::DocumentKind::Notification;
+        let kind = DocumentKind::Notification;
         let rule = documents::text(&draft.view(), BUCKET, kind).unwrap();
         assert_eq!(rule.is_some(), expected == "ann", "{report:?}");
         branches.shutdown().await;

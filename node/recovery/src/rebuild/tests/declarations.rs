@@ -9,7 +9,7 @@ use raft_types::document::PutDocument;
 use raft_types::history::{CreateSnapshot, HistoryChange, Window};
 use raft_types::keys::{KeyRange, Table};
 use raft_types::named_key::KeyName;
-use raft_types::records::{BucketDocument, BucketLock, DocumentKind};
+use raft_types::records::{BucketDocument, BucketDocumentKind, BucketLock, DocumentKind};
 use raft_types::rules::recovery::{DocumentOnRestore, OnRebuild, OnRestore};
 use raft_types::secrets::{ChangeSecrets, Credential, Plan, ReplacementKind, ReportFile, Revoke};
 
@@ -266,7 +266,7 @@ async fn carried_policy_raises_the_level_that_its_syntax_needs() {
         site.back_up().await;
         let statement = r#"{"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "*"}"#;
         let policy = BucketDocument {
-            kind: raft_types::records::BucketDocumentKind::Policy,
+            kind: BucketDocumentKind::Policy,
             text: format!(r#"{{"{id}": "name", "Statement": {statement}}}"#),
         };
         configure(&site, vec![policy], None).await;

@@ -1,7 +1,7 @@
 //! Tests of how a ticket resolves its attempt.
 
-use raft_types::BlobId;
 use raft_types::records::DeathCause;
+use raft_types::{BlobId, Command, Outcome};
 
 use crate::replicas::AttemptTicket;
 use crate::replicas::write::ticket::DISCARD_QUEUE;
@@ -67,11 +67,8 @@ async fn a_dropped_ticket_names_the_version_that_the_provider_gave() {
             attempt: row.attempt,
         }],
     };
-    let confirmed = world
-        .metadata
-        .execute(raft_types::Command::ConfirmDeleted(confirm))
-        .await;
-    assert_eq!(confirmed, Ok(raft_types::Outcome::Done));
+    let confirmed = world.metadata.execute(Command::ConfirmDeleted(confirm)).await;
+    assert_eq!(confirmed, Ok(Outcome::Done));
     world.finish().await;
 }
 

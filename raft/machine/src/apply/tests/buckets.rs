@@ -1,6 +1,7 @@
 //! Buckets.
 
 use raft_types::commands::{CreateBucket, DeleteBucket};
+use raft_types::keys::Table;
 use raft_types::records::{VersionName, Versioning};
 use raft_types::{BucketId, Command, DeleteResult, Rejection};
 
@@ -69,11 +70,7 @@ fn open_uploads_do_not_keep_a_bucket_and_are_released() {
     machine.release_all(1);
     machine.collect();
     let rows = queries::state_digest(&machine.tables).unwrap().rows;
-    for table in [
-        raft_types::keys::Table::Uploads,
-        raft_types::keys::Table::Parts,
-        raft_types::keys::Table::Blobs,
-    ] {
+    for table in [Table::Uploads, Table::Parts, Table::Blobs] {
         assert_eq!(rows.get(&table), None, "{table:?}");
     }
 }
@@ -100,13 +97,10 @@ fn buckets_are_listed_by_name() {
 fn bucket_change_bumps_only_the_bucket_table_revision() {
     let mut machine = Machine::ready();
     let revision = |machine: &Machine, table| queries::revision(&machine.tables, table).unwrap();
-    let backends = revision(&machine, raft_types::keys::Table::Backends);
+    let backends = revision(&machine, Table::Backends);
     machine.put("key");
-    assert!(revision(&machine, raft_types::keys::Table::Buckets) < machine.index);
+    assert!(revision(&machine, Table::Buckets) < machine.index);
     machine.set_versioning(Versioning::Enabled);
-    assert_eq!(
-        revision(&machine, raft_types::keys::Table::Buckets),
-        machine.index
-    );
-    assert_eq!(revision(&machine, raft_types::keys::Table::Backends), backends);
+    assert_eq!(revision(&machine, Table::Buckets), machine.index);
+    assert_eq!(revision(&machine, Table::Backends), backends);
 }

@@ -5,6 +5,7 @@ use raft_types::commands::{
     ActivateKey, ClearBucketKey, DataKey, ProveKey, PutBucketKey, PutMasterKey, RecordKeyring, RegisterNode,
     ReplaceBlobs, RewrapBucketKeys, RewrapDataKeys, Written,
 };
+use raft_types::keys::Table;
 use raft_types::records::{Sealing, Suite};
 use raft_types::{BackendId, BucketId, Command, DiskId, KeyVersion, Rejection, SessionId};
 
@@ -41,7 +42,7 @@ pub(super) fn prove(bucket: BucketId, version: u32) -> Command {
 }
 
 pub(super) fn keyring(machine: &Machine) -> Command {
-    let revision = queries::revision(&machine.tables, raft_types::keys::Table::Keys).unwrap();
+    let revision = queries::revision(&machine.tables, Table::Keys).unwrap();
     Command::RecordKeyring(RecordKeyring {
         revision,
         backends: vec![BackendId(1)],
@@ -229,7 +230,7 @@ fn deleting_a_bucket_destroys_its_keys() {
             .is_empty()
     );
     assert_eq!(
-        queries::revision(&machine.tables, raft_types::keys::Table::Keys).unwrap(),
+        queries::revision(&machine.tables, Table::Keys).unwrap(),
         machine.index
     );
 }
@@ -261,8 +262,7 @@ fn deleted_bucket_reclaims_its_key_versions_in_steps() {
 fn every_key_change_bumps_the_key_table_revision() {
     let mut machine = Machine::ready();
     let bucket = machine.bucket;
-    let revision =
-        |machine: &Machine| queries::revision(&machine.tables, raft_types::keys::Table::Keys).unwrap();
+    let revision = |machine: &Machine| queries::revision(&machine.tables, Table::Keys).unwrap();
     machine.done(put(bucket, 1));
     assert_eq!(revision(&machine), machine.index, "put");
     machine.done(prove(bucket, 1));

@@ -2,7 +2,7 @@
 
 use raft_types::commands::{BindCluster, EndQuarantine, RaiseFeatureLevel};
 use raft_types::{
-    Command, Envelope, FeatureLevel, IncarnationCounter, NodeId, Outcome, Rejection, UnknownLevel,
+    Command, Envelope, FeatureLevel, IncarnationCounter, NodeId, Outcome, Proposal, Rejection, UnknownLevel,
 };
 
 use super::fixture::{Machine, Session, bind};
@@ -83,7 +83,7 @@ fn a_cluster_that_begins_with_a_later_level_is_none_for_this_release() {
         feature_level: Some(LATER),
         ..bind()
     };
-    let envelope = Envelope::new(raft_types::Proposal::BindCluster(bind));
+    let envelope = Envelope::new(Proposal::BindCluster(bind));
     let at = crate::EntryContext {
         term: 1,
         index: 1,

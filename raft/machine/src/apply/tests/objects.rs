@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use raft_types::commands::{Conditions, ETagCondition, ETags};
+use raft_types::keys::Table;
 use raft_types::records::{Content, DeathCause, MetadataPair, ReleaseSubject, WorkKind};
 use raft_types::{BucketId, Command, DeleteResult, ETag, EpochId, Gone, Outcome, Rejection, limits};
 
@@ -139,7 +140,7 @@ fn a_body_of_several_blobs_is_listed_inline_and_released_as_a_whole() {
         queries::state_digest(&machine.tables)
             .unwrap()
             .rows
-            .get(&raft_types::keys::Table::Blobs),
+            .get(&Table::Blobs),
         None
     );
 }

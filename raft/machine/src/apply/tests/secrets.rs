@@ -6,7 +6,7 @@ use raft_types::secrets::{
     ChangeSecrets, Credential, Participant, Phase, Plan, REVOKED_AT_ONCE, Replacement, ReplacementKind,
     ReportFile, Revoke, Step,
 };
-use raft_types::{Command, Digest, FeatureLevel, NodeId, Rejection, TokenId};
+use raft_types::{Command, Digest, FeatureLevel, NodeId, Outcome, Rejection, TokenId};
 
 use super::fixture::Machine;
 use crate::{queries, secrets};
@@ -163,7 +163,7 @@ fn a_file_is_accepted_with_its_settings_unless_stale() {
         disk: raft_types::DiskId([9; 16]),
         address: String::new(),
     });
-    let raft_types::Outcome::NodeRegistered(node) = machine.command(register) else {
+    let Outcome::NodeRegistered(node) = machine.command(register) else {
         panic!("the node was not registered");
     };
     machine.done(report(1, None));

@@ -1,6 +1,7 @@
 //! Multipart uploads.
 
 use raft_types::commands::{AbortUpload, CompleteUpload, Conditions, ETagCondition, ExpireCompletions};
+use raft_types::keys::Table;
 use raft_types::limits::COMPLETION_KEPT_MILLIS;
 use raft_types::records::{Content, DeathCause, ReleaseSubject};
 use raft_types::{Command, Outcome, PartNumber, Rejection, Released};
@@ -41,11 +42,7 @@ fn a_completed_upload_becomes_the_object_of_its_listed_parts() {
     machine.release_all(2);
     machine.collect();
     let rows = queries::state_digest(&machine.tables).unwrap().rows;
-    for table in [
-        raft_types::keys::Table::Blobs,
-        raft_types::keys::Table::Parts,
-        raft_types::keys::Table::Manifests,
-    ] {
+    for table in [Table::Blobs, Table::Parts, Table::Manifests] {
         assert_eq!(rows.get(&table), None);
     }
 }

@@ -17,8 +17,8 @@ use raft_types::records::{
     StorageClass, Suite, UploadRecord, VersionEntry, Versioning, WorkKind, WorkRecord,
 };
 use raft_types::{
-    Attempt, BackendId, BlobId, BucketId, ETag, EpochId, IncarnationCounter, KeyVersion, MillisUtc,
-    PartNumber, SessionId, UploadId,
+    Attempt, BackendId, BlobId, BucketId, ETag, EpochId, IncarnationCounter, KeyVersion, MillisUtc, Outcome,
+    PartNumber, Rejection, SessionId, UploadId,
 };
 
 use super::violations;
@@ -186,7 +186,7 @@ fn i6_finds_outcomes_outside_of_the_window() {
                     session: SessionId(session),
                     seq,
                 },
-                &raft_types::Outcome::Done,
+                &Outcome::Done,
             );
         });
     }
@@ -198,7 +198,7 @@ fn world_holds_outcomes_as_stored() {
         session: SessionId(1),
         seq: 5,
     };
-    let outcome = raft_types::Outcome::Rejected(raft_types::Rejection::Standby);
+    let outcome = Outcome::Rejected(Rejection::Standby);
     let mut state = sound();
     state.put(&key, &outcome);
     let world = super::World::read(&state.0).unwrap();

@@ -21,7 +21,7 @@ use std::ops::Range;
 use proptest::collection::SizeRange;
 use proptest::prelude::*;
 use proptest::strategy::Union;
-use raft_types::{Envelope, Record};
+use raft_types::Envelope;
 
 use crate::apply::EntryContext;
 use crate::memory::MemoryTables;
@@ -46,13 +46,8 @@ pub fn histories(length: Range<usize>) -> impl Strategy<Value = RandomHistory> {
     steps(length).prop_map(|steps| {
         let mut history = History::new(|_, _| {});
         history.go_on(steps);
-        // These steps send only released commands.
-        let log = history.log.iter().map(|(at, envelope)| {
-            let released = Envelope::decode(envelope.encode());
-            (*at, released.unwrap())
-        });
         RandomHistory {
-            log: log.collect(),
+            log: history.log,
             tables: history.tables,
         }
     })

@@ -39,7 +39,9 @@ use raft_types::pair::peer::{SITE_BUCKET, SiteRequest, SiteResponse};
 use raft_types::pair::removals::{QueueEdit, QueueEdits, Removal, Removals};
 use raft_types::pair::terms::TermReport;
 use raft_types::pair::{PairChange, PairState, SITE_USER, SetPair, SiteAddress};
-use raft_types::records::{AdminRole, BucketDocument, DocumentKind, FormerNameRecord, NameKind, UserRecord};
+use raft_types::records::{
+    AdminRole, BucketDocument, BucketDocumentKind, DocumentKind, FormerNameRecord, NameKind, UserRecord,
+};
 use raft_types::replication::{PeerRequest, PeerResponse};
 use raft_types::rules::InPair;
 use raft_types::teams::{EntityKind, EntityRecord};
@@ -452,7 +454,7 @@ fn create(name: &str) -> Command {
 }
 
 fn set_policy(bucket: BucketId, text: &str) -> Command {
-    let kind = raft_types::records::BucketDocumentKind::Policy;
+    let kind = BucketDocumentKind::Policy;
     let text = text.to_owned();
     Command::ConfigureBucket(Box::new(ConfigureBucket {
         bucket: BucketTarget::Existing(bucket),
