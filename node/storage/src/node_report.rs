@@ -63,7 +63,7 @@ pub struct About {
     /// Keys of buckets that are in use and that it cannot open.
     #[prost(uint64, tag = "11")]
     pub keys_locked: u64,
-    /// The oldest feature level with which it works; 0 of releases that did not say so yet.
+    /// The oldest feature level with which it works.
     #[prost(uint32, tag = "12")]
     pub oldest_level: u32,
     /// The newest one.
@@ -90,25 +90,23 @@ pub struct About {
     /// Whether it has `cluster.settings_file`.
     #[prost(bool, tag = "20")]
     pub is_managed: bool,
-    /// Its client writes that wait for space or were refused, for a leader of release 0.4.0.
-    #[prost(message, repeated, tag = "21")]
-    pub space_demands: Vec<SpaceDemand>,
-    /// The code and subject of each of `problems`. Empty from releases up to 0.5.0.
+    // Tag 21 is reserved: release 0.7.0 still sends it.
+    /// The code and subject of each of `problems`.
     #[prost(message, repeated, tag = "30")]
     pub problem_labels: Vec<FindingLabel>,
-    /// Apart from `problems`, all of which make `admin status` fail on releases up to 0.5.0.
+    /// The findings that do not make `admin status` fail.
     #[prost(message, repeated, tag = "31")]
     pub notes: Vec<Note>,
     /// Equal for the `disks` that share a file system, also between the nodes of one machine.
     #[prost(btree_map = "string, string", tag = "32")]
     pub file_systems: BTreeMap<String, String>,
-    /// Keyed fingerprints of the admin logins in its file, by configuration key. Empty from releases up to 0.5.0.
+    /// Keyed fingerprints of the admin logins in its file, by configuration key.
     #[prost(btree_map = "string, string", tag = "40")]
     pub logins: BTreeMap<String, String>,
     /// Whether the file system of its data directory is running out of inodes.
     #[prost(bool, tag = "35")]
     pub lacks_inodes: bool,
-    /// The ids of the backends that keep refusing its writes for lack of space. Empty from releases up to 0.7.0.
+    /// The ids of the backends that keep refusing its writes for lack of space. Empty from release 0.7.0.
     #[prost(uint32, repeated, tag = "47")]
     pub full_backends: Vec<u32>,
     /// What its jobs have done since it leads; nothing of a follower.
@@ -203,7 +201,7 @@ impl SpaceReport {
         content.into()
     }
 
-    /// `None` in a report of release 0.4.0.
+    /// `None` if the report cannot be read.
     pub(crate) fn within(content: Bytes) -> Option<Self> {
         SpaceWire::decode(content).ok()?.space
     }
@@ -231,10 +229,10 @@ pub(crate) fn with_read_refusals(content: &[u8], providers: &[BackendId]) -> Byt
     [content, &wire.encode_to_vec()].concat().into()
 }
 
-/// The providers that refuse the reads of a report's sender. `None` from releases up to 0.6.0.
-pub fn read_refusals(content: Bytes) -> Option<Vec<BackendId>> {
-    let list = RefusalWire::decode(content).ok()?.reads?;
-    Some(list.ids.into_iter().map(BackendId).collect())
+/// The providers that refuse the reads of a report's sender.
+pub fn read_refusals(content: Bytes) -> Vec<BackendId> {
+    let list = RefusalWire::decode(content).unwrap_or_default().reads;
+    list.unwrap_or_default().ids.into_iter().map(BackendId).collect()
 }
 
 /// The space of a directory backend, in bytes.
@@ -249,13 +247,13 @@ pub struct DiskSpace {
     /// Allocated for bodies that are still arriving.
     #[prost(uint64, tag = "3")]
     pub preallocated: u64,
-    /// The size of the file system; 0 from releases up to 0.4.0.
+    /// The size of the file system.
     #[prost(uint64, tag = "4")]
     pub total: u64,
-    /// Missing from the reserve, and so to be freed before any byte is usable; 0 from releases up to 0.5.0.
+    /// Missing from the reserve, and so to be freed before any byte is usable.
     #[prost(uint64, tag = "5")]
     pub(crate) deficit: u64,
-    /// Whether nothing is usable for lack of inodes; false from releases up to 0.5.0.
+    /// Whether nothing is usable for lack of inodes.
     #[prost(bool, tag = "6")]
     pub lacks_inodes: bool,
 }
@@ -482,12 +480,12 @@ mod tests {
         assert_eq!(SpaceReport::within(report.encode()), None);
         let extended = SpaceReport::default().encode_after(&report);
         assert_eq!(NodeReport::decode(extended.clone()), report);
-        assert_eq!(read_refusals(extended.clone()), None);
+        assert_eq!(read_refusals(extended.clone()), []);
         for providers in [vec![], vec![BackendId(1)]] {
             let full = with_read_refusals(&extended, &providers);
             assert_eq!(NodeReport::decode(full.clone()), report);
             assert_eq!(SpaceReport::within(full.clone()), Some(SpaceReport::default()));
-            assert_eq!(read_refusals(full), Some(providers));
+            assert_eq!(read_refusals(full), providers);
         }
         assert_eq!(
             NodeReport::decode(Bytes::from_static(b"\xff\xff")),

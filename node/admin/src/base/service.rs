@@ -71,8 +71,8 @@ pub struct AdminService {
 pub(crate) struct ReceivedReport {
     pub(crate) age: Duration,
     pub(crate) report: NodeReport,
-    /// The providers that refuse its reads. `None` from releases up to 0.6.0.
-    pub(crate) read_refusals: Option<Vec<raft_types::BackendId>>,
+    /// The providers that refuse its reads.
+    pub(crate) read_refusals: Vec<raft_types::BackendId>,
     /// The leader's applied index when it received the report.
     pub(crate) leader_applied: u64,
 }

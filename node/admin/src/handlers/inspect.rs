@@ -29,8 +29,6 @@ const DIRECTORY_LIMIT: Duration = Duration::from_secs(15);
 /// The variant names are the protocol.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// For releases up to 0.5.0.
-    Problems,
     /// The response has the code and text of each problem.
     CodedProblems,
     Directory(PathBuf),
@@ -46,10 +44,6 @@ impl Administrator {
     pub async fn serve_inspection(self, own: NodeName, PeerStream { mut io, .. }: PeerStream) {
         let serve = async {
             match receive(&mut io).await? {
-                Request::Problems => {
-                    let (_, texts): (Vec<_>, Vec<_>) = self.problems_of(own.as_str()).into_iter().unzip();
-                    send(&mut io, &texts).await
-                }
                 Request::CodedProblems => send(&mut io, &self.problems_of(own.as_str())).await,
                 Request::Directory(path) => send(&mut io, &directory::inspect(&path).await).await,
                 Request::Watch(admin, watch) => send(&mut io, &self.watchers.poll(&admin, *watch)).await,
@@ -100,9 +94,14 @@ impl AdminService {
 
     /// Empty if the node does not respond.
     pub(crate) async fn problems_on(&self, node: &NodeName) -> Vec<Finding> {
-        let dial = || Box::pin(self.access.dial(INSPECT_PROTOCOL, node));
-        let response = timeout(PROBLEMS_LIMIT, fetch_problems(node, dial)).await;
-        response.ok().flatten().unwrap_or_default()
+        let asked = self.ask::<Vec<(String, String)>>(node, Request::CodedProblems);
+        let Ok(Ok(problems)) = timeout(PROBLEMS_LIMIT, asked).await else {
+            return Vec::new();
+        };
+        let findings = problems
+            .into_iter()
+            .map(|(code, what)| Finding::new(Code::of_problem(&code), what).on_node(node.as_str()));
+        findings.collect()
     }
 
     /// Has every reachable node probe its disks, because an idle disk can die unnoticed. Each finding is about a backend.
@@ -131,7 +130,7 @@ impl AdminService {
         found
     }
 
-    /// `None` if the node does not respond. Releases up to 0.5.0 never do, but probe every ten seconds unasked.
+    /// `None` if the node does not respond.
     async fn probe_disks_on(&self, node: &NodeName) -> Option<Vec<(String, String)>> {
         if *node == self.access.own {
             return Some(self.probe_own_disks().await);
@@ -180,57 +179,4 @@ impl AdminService {
 async fn exchange<T: DeserializeOwned>(mut stream: PeerStream, request: Request) -> Result<T, AssembleError> {
     send(&mut stream.io, &request).await?;
     receive(&mut stream.io).await
-}
-
-async fn fetch_problems<F>(node: &NodeName, dial: impl Fn() -> F) -> Option<Vec<Finding>>
-where
-    F: Future<Output = std::io::Result<PeerStream>>,
-{
-    let finding = |code: Code, what: String| Finding::new(code, what).on_node(node.as_str());
-    let stream = dial().await.ok()?;
-    if let Ok(coded) = exchange::<Vec<(String, String)>>(stream, Request::CodedProblems).await {
-        let findings = coded
-            .into_iter()
-            .map(|(code, what)| finding(Code::of_problem(&code), what));
-        return Some(findings.collect());
-    }
-    // An earlier release closes the connection on a request that it does not know.
-    let stream = dial().await.ok()?;
-    let texts: Vec<String> = exchange(stream, Request::Problems).await.ok()?;
-    Some(texts.into_iter().map(|what| finding(Code::Other, what)).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The only request for problems that 0.5.0 can decode.
-    #[derive(Deserialize)]
-    enum ReleasedRequest {
-        Problems,
-    }
-
-    fn released_peer(name: NodeName, problems: Vec<String>) -> PeerStream {
-        let (client, mut server) = tokio::io::duplex(1024);
-        tokio::spawn(async move {
-            if receive::<ReleasedRequest>(&mut server).await.is_ok() {
-                send(&mut server, &problems).await.unwrap();
-            }
-        });
-        PeerStream {
-            name,
-            io: Box::new(client),
-        }
-    }
-
-    #[tokio::test]
-    async fn a_peer_without_codes_adds_only_its_own_problems() {
-        let node: NodeName = "old".parse().unwrap();
-        let hung = Finding::new(Code::Other, "its disk hangs").on_node("old");
-        for expected in [Vec::new(), vec![hung]] {
-            let texts: Vec<_> = expected.iter().map(|finding| finding.what.clone()).collect();
-            let dial = || std::future::ready(Ok(released_peer(node.clone(), texts.clone())));
-            assert_eq!(fetch_problems(&node, dial).await, Some(expected));
-        }
-    }
 }

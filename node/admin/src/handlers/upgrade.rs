@@ -125,7 +125,7 @@ impl AdminService {
         let own = ReceivedReport {
             age: Duration::ZERO,
             leader_applied: applied,
-            read_refusals: None,
+            read_refusals: Vec::new(),
             report: NodeReport {
                 about: self.local_status.describe(applied, self.keys.locked()),
                 ..NodeReport::default()
@@ -161,17 +161,6 @@ impl Levels {
     pub(crate) fn newest(&self) -> FeatureLevel {
         let known = self.received.values().map(known_level);
         known.max().unwrap_or_default().max(self.present)
-    }
-
-    /// The nodes that report a release without `level`.
-    pub(crate) fn nodes_without(&self, level: FeatureLevel) -> Vec<&str> {
-        let lacks_level = |node| {
-            self.received
-                .get(node)
-                .is_some_and(|received| known_level(received) < level)
-        };
-        let older = self.nodes.iter().filter(|(node, _)| lacks_level(node));
-        older.map(|(_, record)| record.name.as_str()).collect()
     }
 
     /// Whether any node is not reporting to the leader.
@@ -231,9 +220,6 @@ impl Levels {
         };
         match known_level(received) {
             known if known >= self.newest() => None,
-            FeatureLevel(0) => {
-                Some("its release does not report its supported levels; upgrade it".to_owned())
-            }
             known => Some(format!("its release supports no level above {known}; upgrade it")),
         }
     }

@@ -10,7 +10,7 @@ use node_cluster::attachment::open::enter_backend;
 use node_cluster::backup::position::Position;
 use node_common::findings::Code;
 use node_common::{Budget, ClassDefinition, Shortage};
-use node_storage::node_report::{About, NodeReport};
+use node_storage::node_report::About;
 use node_storage::replicas::{ListedBackend, was_removed};
 use node_storage::testing::{Options, World, bytes};
 use raft::{Clock, SystemClock};
@@ -252,16 +252,8 @@ async fn a_provider_that_refuses_the_reads_of_another_node_is_not_counted() {
     world.put("k", &bytes(1, 100)).await.unwrap();
     let id = world.backends[0].id;
     let service = admin_service(&world);
-    // The encoded status of a node of release 0.6.0, with its one problem and that problem's label.
-    let encoded = b"\x1a\x36\x72\x1fprovider memory-1 refuses reads\xf2\x01\x12\x0a\x10provider-failing";
-    let in_words = NodeReport::decode(encoded.as_slice().into()).about;
-    for (about, read_refusals, is_unreadable) in [
-        (About::default(), Some(vec![id]), true),
-        (in_words.clone(), Some(Vec::new()), false),
-        (in_words, None, true),
-        (About::default(), None, false),
-    ] {
-        let mut report = received(about);
+    for (read_refusals, is_unreadable) in [(vec![id], true), (Vec::new(), false)] {
+        let mut report = received(About::default());
         report.read_refusals = read_refusals;
         let is_found = finds(&world, &service, Code::ObjectsUnreadable, |facts| {
             facts.received.insert(NodeId(99), report);

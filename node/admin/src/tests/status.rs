@@ -52,7 +52,7 @@ pub(super) fn received(about: About) -> ReceivedReport {
             about,
             ..NodeReport::default()
         },
-        read_refusals: None,
+        read_refusals: Vec::new(),
         leader_applied: 100,
     }
 }

@@ -50,7 +50,7 @@ fn outdated_or_unreachable_node_blocks_next_level() {
     let [upgraded, earlier, silent] = held(&levels(2, [4, 3, 0])).try_into().unwrap();
     assert_eq!(upgraded, None);
     assert!(earlier.unwrap().contains("no level above 3"));
-    assert!(silent.unwrap().contains("does not report"));
+    assert!(silent.unwrap().contains("no level above 0"));
 
     let mut levels = levels(2, [3, 3, 3]);
     levels.received.remove(&NodeId(2));

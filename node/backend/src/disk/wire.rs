@@ -134,10 +134,6 @@ impl Failure {
         }
     }
 
-    pub(super) fn is_invalid(&self) -> bool {
-        self.kind == "invalid"
-    }
-
     pub(super) fn into_response(self) -> Response<WireBody> {
         let mut response = Response::new(to_body(&self));
         *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;

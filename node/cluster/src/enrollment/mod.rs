@@ -23,11 +23,9 @@ pub struct Member {
     pub name: String,
     /// `host:port` of its peer port.
     pub address: String,
-    /// The first of its disks, which is all that release 0.3.0 sends.
+    /// The first of its disks.
     pub disk: PathBuf,
-    #[serde(default)]
     pub further_disks: Vec<PathBuf>,
-    #[serde(default)]
     pub zone: Option<String>,
     /// The directories that hold a backend, each with its [`disks::label`].
     pub found: Vec<(PathBuf, String)>,
@@ -39,8 +37,7 @@ pub struct Vacancy {
     pub replaces: Option<String>,
     /// The directories of that node's disks.
     pub disks: Vec<PathBuf>,
-    /// Whether the node understands [`Member::further_disks`] and [`Member::zone`].
-    #[serde(default)]
+    /// Always true. Without it, a machine of release 0.7.0 brings neither a zone nor a second disk.
     pub knows_zones: bool,
 }
 

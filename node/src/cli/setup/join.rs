@@ -107,9 +107,6 @@ async fn as_invited(connection: Connection, arguments: &JoinArgs, mut member: Me
     if machine.disk.is_empty() && !vacancy.disks.contains(&member.disk) {
         member.set_disks(&Vec::from_iter(member.found.iter().map(|(path, _)| path.clone())));
     }
-    if !vacancy.knows_zones && (machine.disk.len() > 1 || member.zone.is_some()) {
-        return Err("the inviting node runs an earlier release, which knows neither several --disk nor --zone; upgrade it first".into());
-    }
     if let Some(disk) = member
         .disks()
         .chain(member.found.iter().map(|(path, _)| path))

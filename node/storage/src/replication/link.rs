@@ -15,7 +15,7 @@ use raft_types::replication::{
 };
 use raft_types::{BucketId, Command, MillisUtc, ObjectKey, Outcome, Record, VersionId, reserved};
 
-use super::{Error, Scope};
+use super::Error;
 use crate::objects::{Gateway, retried};
 use crate::targets::Destination;
 
@@ -266,17 +266,15 @@ impl Link {
         }
     }
 
-    /// Asks a peer about everything but its versions. A plain destination and 0.4.0 report nothing.
+    /// Asks a peer about everything but its versions. A plain destination reports nothing.
     pub async fn check(&self, for_switch: bool) -> Result<Option<PeerCheck>, Error> {
         if self.peer.is_none() {
             return Ok(None);
         }
         let instance = replication::instance(&self.gateway.parts.metadata.local(), self.bucket)?;
         let request = PeerRequest::Check(CheckRequest { for_switch, instance });
-        let mut check = match self.call(request).await {
-            Ok(PeerResponse::Checked(check)) => check,
-            Err(error) if error.scope == Scope::Version => return Ok(None),
-            other => return other.and(Err(Error::unexpected_response())),
+        let PeerResponse::Checked(mut check) = self.call(request).await? else {
+            return Err(Error::unexpected_response());
         };
         if let Some(why) = &mut check.return_link {
             *why = format!("the other site cannot reach this one: {why:.500}; check it, or {SET_UP_PAIR}");

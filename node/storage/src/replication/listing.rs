@@ -199,12 +199,10 @@ impl<'a> PairedListing<'a> {
 
     async fn peer_page(&mut self, list: ListVersions) -> Result<ExaminedPage, Error> {
         if self.examines {
-            match self.link.call(PeerRequest::Examine(list.clone())).await {
-                Ok(PeerResponse::Examined(page)) => return Ok(page),
-                // The peer runs 0.4.0.
-                Err(error) if error.scope == Scope::Version => self.examines = false,
-                other => return other.and(Err(Error::unexpected_response())),
-            }
+            return match self.link.call(PeerRequest::Examine(list)).await? {
+                PeerResponse::Examined(page) => Ok(page),
+                _ => Err(Error::unexpected_response()),
+            };
         }
         let findings = Vec::new();
         match self.link.call(PeerRequest::List(list)).await? {

@@ -174,19 +174,10 @@ impl Link {
         upload.details.retention.is_none() && held.is_some_and(|held| held.is_binding(now(), false))
     }
 
-    async fn send_marker(&self, key: &ObjectKey, mut replica: Replica) -> Result<String, Error> {
-        loop {
-            let key = key.clone();
-            let may_be_unknown = replica.expired.is_some() && self.pair.is_none();
-            match self
-                .store_at_peer(PeerRequest::Marker(PeerMarker { key, replica }))
-                .await
-            {
-                // The peer runs 0.4.0.
-                Err(error) if error.scope == Scope::Version && may_be_unknown => replica.expired = None,
-                stored => return stored,
-            }
-        }
+    async fn send_marker(&self, key: &ObjectKey, replica: Replica) -> Result<String, Error> {
+        let key = key.clone();
+        self.store_at_peer(PeerRequest::Marker(PeerMarker { key, replica }))
+            .await
     }
 
     async fn store_at_peer(&self, request: PeerRequest) -> Result<String, Error> {

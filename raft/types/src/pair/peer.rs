@@ -19,7 +19,7 @@ choice! {
         2 => Catalog(Bytes),
         /// Removed versions.
         3 => Removals(Bytes),
-        /// Returns [`LocalSettings`]. 0.5.0 cannot decode it.
+        /// Returns [`LocalSettings`].
         10 => LocalSettings,
         /// How far buckets are complete. Both sites need feature level 9.
         11 => Completeness(Bytes),

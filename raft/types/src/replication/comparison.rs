@@ -1,4 +1,4 @@
-//! The messages with which two clusters compare a bucket. 0.4.0 refuses them with `InvalidRequest`.
+//! The messages with which two clusters compare a bucket.
 
 use super::{DocumentDigest, VersionPage};
 use crate::codec::{numbered, record};

@@ -61,9 +61,6 @@ impl AdminService {
         if !self.config.lock().cluster.file.is_managed() {
             warnings::add([UNMANAGED.to_owned()]);
         }
-        if !names.is_empty() {
-            self.warn_of_older_nodes().await?;
-        }
         if selection.dry_run {
             return Ok(selected);
         }
@@ -73,20 +70,6 @@ impl AdminService {
         audit!(INFO, "admin.backend_use", %admin, ?selection, "admin chose the backends of STANDARD");
         self.await_adoption(revision).await?;
         Ok(selected)
-    }
-
-    /// The leader places the backups, and one of release 0.6 may keep them on the nodes' disks.
-    async fn warn_of_older_nodes(&self) -> Result<(), Error> {
-        let levels = self.levels().await?;
-        let older = levels.nodes_without(Feature::LinkedBackups.since());
-        if !older.is_empty() {
-            warnings::add([format!(
-                "upgrade {}: while a node of an earlier release is the leader, these backends may not get the metadata \
-                 backups, and a loss of all machines would need a rebuild",
-                older.join(", ")
-            )]);
-        }
-        Ok(())
     }
 
     /// The named backends, each once; none for `all`.

@@ -160,13 +160,12 @@ pub(super) fn missing_targets(service: &AdminService) -> Result<Vec<String>, Err
     Ok(warnings)
 }
 
-/// Compares both sites. A failure is a warning too, so that an older site can still take over.
+/// Compares both sites. A failure is a warning too, so that a site without a link can still take over.
 pub(super) async fn warnings(service: &AdminService) -> Vec<String> {
     match timeout(control::HELLO_LIMIT, compare(service).boxed()).await {
         Ok(Ok(warnings)) => warnings,
         _ => vec![
-            "the sites' own settings, such as targets and bucket quotas, were not compared; that needs a working \
-             link and 0.6.0 at both"
+            "the sites' own settings, such as targets and bucket quotas, were not compared; that needs a working link"
                 .to_owned(),
         ],
     }

@@ -11,18 +11,8 @@ use raft_types::{BackendId, BackendName};
 
 use super::{Findings, survivable};
 use crate::base::census::{Census, failures_below};
-use crate::base::service::{ReceivedReport, is_recent};
+use crate::base::service::is_recent;
 use crate::handlers::holders::{Holders, Spread};
-
-fn reports_refusal(received: &ReceivedReport, provider: BackendId, name: &BackendName) -> bool {
-    if let Some(providers) = &received.read_refusals {
-        return providers.contains(&provider);
-    }
-    // Release 0.6.0 reports it only in these words.
-    let words = format!("provider {name} refuses reads");
-    let mut findings = received.report.about.findings().into_iter();
-    findings.any(|found| found.code == Code::ProviderFailing && found.what.contains(&words))
-}
 
 impl Findings<'_> {
     pub(super) fn links(&mut self) {
@@ -64,11 +54,11 @@ impl Findings<'_> {
     pub(super) fn refusing_reads(&self) -> Vec<BackendId> {
         let own = &self.service.backends;
         let mut refusing = Vec::new();
-        for (id, row) in &self.facts.backends {
+        for (id, _) in &self.facts.backends {
             let mut reports = self.facts.received.iter();
             let is_reported = reports.any(|(node, received)| {
                 let is_current = *node != self.facts.own.0 && is_recent(received.age);
-                is_current && received.report.can_use(*id) && reports_refusal(received, *id, &row.name)
+                is_current && received.report.can_use(*id) && received.read_refusals.contains(id)
             });
             let condition = own.condition(*id);
             if is_reported || (condition.refuses_key && condition.is_reachable()) {

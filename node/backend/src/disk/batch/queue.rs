@@ -8,10 +8,9 @@ use bytes::{Bytes, BytesMut};
 use http::Request;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use parking_lot::Mutex;
 use raft_types::BackendName;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::record::{self, Finished};
 use super::{BATCHING, HEADER, MAX_BATCHED_BYTES, MAX_CALLS};
@@ -20,9 +19,6 @@ use crate::error::{BrokenBatch, Error, ErrorKind, Operation};
 
 /// How long a batch waits for the previous one.
 const MAX_WAIT: Duration = Duration::from_millis(10);
-
-/// How long a node that has refused a batch gets single calls. It may have been upgraded by then.
-pub(super) const RETRY_AFTER: Duration = Duration::from_secs(60);
 
 /// How long to wait for the end of a response after its last result.
 const END_WAIT: Duration = Duration::from_secs(1);
@@ -38,7 +34,6 @@ pub(crate) struct Batcher {
     /// Separate from the puts, so that reads do not wait for syncs.
     reads: OnceLock<mpsc::UnboundedSender<Queued>>,
     puts: OnceLock<mpsc::UnboundedSender<Queued>>,
-    refused_at: Mutex<Option<Instant>>,
 }
 
 #[derive(Clone)]
@@ -54,8 +49,6 @@ struct Queued {
 
 #[derive(Clone)]
 enum CallError {
-    /// The node could not decode the batch, as with 0.5.0 and earlier, and has run none of its calls.
-    Unsupported,
     Disk(Failure),
     Transport {
         cause: Arc<dyn std::error::Error + Send + Sync>,
@@ -93,14 +86,13 @@ impl Batcher {
             peer: Peer { disk, send },
             reads: OnceLock::new(),
             puts: OnceLock::new(),
-            refused_at: Mutex::new(None),
         }
     }
 
     /// Runs a call in a batch. `data` is the body of a put. Returns `None` if the call has not run and must be sent alone.
     pub(crate) async fn call(&self, call: &Call, data: &[u8]) -> Option<Result<(Stat, Bytes), Error>> {
         let (operation, queue) = match call {
-            _ if !self.is_enabled() => return None,
+            _ if !BATCHING.try_with(|is_enabled| *is_enabled).unwrap_or(false) => return None,
             Call::Put {
                 length: ..=MAX_BATCHED_BYTES,
                 ..
@@ -125,10 +117,6 @@ impl Batcher {
             .unwrap_or_else(|ended| Err(CallError::transport(ended)))
         {
             Ok(done) => Some(Ok(done)),
-            Err(CallError::Unsupported) => {
-                *self.refused_at.lock() = Some(Instant::now());
-                None
-            }
             Err(CallError::Disk(failure)) => Some(Err(failure.into_error(operation, disk))),
             Err(CallError::Transport { cause, is_unsent }) => {
                 let error = Error::new(ErrorKind::Unavailable, operation, disk).with_source(cause);
@@ -139,14 +127,6 @@ impl Batcher {
                 Some(Err(error.with_source(BrokenBatch(Box::new(cause)))))
             }
         }
-    }
-
-    fn is_enabled(&self) -> bool {
-        BATCHING.try_with(|is_enabled| *is_enabled).unwrap_or(false)
-            && self
-                .refused_at
-                .lock()
-                .is_none_or(|at| at.elapsed() >= RETRY_AFTER)
     }
 
     /// The queue needs no bound: each caller waits for its call, and a batch leaves at least every [`MAX_WAIT`].
@@ -232,11 +212,7 @@ impl Peer {
         let failure: Failure = wire::from_body(response.into_body())
             .await
             .map_err(CallError::transport)?;
-        Err(if failure.is_invalid() {
-            CallError::Unsupported
-        } else {
-            CallError::Disk(failure)
-        })
+        Err(CallError::Disk(failure))
     }
 }
 

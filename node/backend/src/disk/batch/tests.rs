@@ -1,7 +1,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,8 +15,7 @@ use raft_types::checksum::Crc64;
 use tokio::io::{AsyncReadExt, DuplexStream};
 use tokio::time::{sleep, timeout};
 
-use super::queue::RETRY_AFTER;
-use super::{HEADER, MAX_BATCHED_BYTES, MAX_CALLS, with_batching};
+use super::{MAX_BATCHED_BYTES, MAX_CALLS, with_batching};
 use crate::breaker::{Breaker, BreakerSettings, Circuit};
 use crate::conformance::backend_name;
 use crate::disk::wire::{Failure, WireBody};
@@ -35,8 +34,6 @@ struct Node {
     script: Script,
     requests: AtomicUsize,
     connections: AtomicUsize,
-    /// Ignores the header of a batch, like 0.5.0.
-    is_old: AtomicBool,
 }
 
 impl Node {
@@ -47,7 +44,6 @@ impl Node {
             script,
             requests: AtomicUsize::new(0),
             connections: AtomicUsize::new(0),
-            is_old: AtomicBool::new(false),
         });
         let serving = Arc::clone(&node);
         let connect: Connect = Arc::new(move || {
@@ -68,11 +64,8 @@ impl Node {
         self.connections.fetch_sub(1, Ordering::Relaxed);
     }
 
-    async fn respond(&self, mut request: Request<Incoming>) -> Response<WireBody> {
+    async fn respond(&self, request: Request<Incoming>) -> Response<WireBody> {
         self.requests.fetch_add(1, Ordering::Relaxed);
-        if self.is_old.load(Ordering::Relaxed) {
-            request.headers_mut().remove(HEADER);
-        }
         let response = server::dispatch(Arc::clone(&self.disk), request).await;
         response.unwrap_or_else(Failure::into_response)
     }
@@ -193,18 +186,6 @@ async fn an_exchange_ends_with_its_last_caller() {
     assert_eq!(node.connections.load(Ordering::Relaxed), 1);
     sleep(Duration::from_secs(1)).await;
     assert_eq!(node.connections.load(Ordering::Relaxed), 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_old_node_gets_single_calls_until_it_is_upgraded() {
-    let (node, disk) = Node::start();
-    node.is_old.store(true, Ordering::Relaxed);
-    round_trip(&disk, 0..5).await;
-    assert_eq!(node.take_requests(), 1 + 3 * 5);
-    node.is_old.store(false, Ordering::Relaxed);
-    sleep(RETRY_AFTER * 3).await;
-    round_trip(&disk, 5..10).await;
-    assert_eq!(node.take_requests(), 3);
 }
 
 #[tokio::test]

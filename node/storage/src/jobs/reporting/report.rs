@@ -58,7 +58,6 @@ impl Shared {
             about: About {
                 activity: self.backends.usage().clients.activity.report(),
                 full_backends: self.backends.refusing_as_full().iter().map(|id| id.0).collect(),
-                space_demands: self.backends.demands.unfenced(),
                 master_keys: self.keys.masters.ids(),
                 primary_key: self.keys.masters.primary().unwrap_or_default(),
                 ..self

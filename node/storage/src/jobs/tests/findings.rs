@@ -65,7 +65,7 @@ async fn the_node_report_lists_a_provider_that_refuses_reads() {
     for expected in [vec![], vec![id]] {
         SendReports::default().step(&mut turn(&world)).await.unwrap();
         let mut reports = world.handle().overview().await.unwrap().reports;
-        assert_eq!(read_refusals(reports.remove(0).content), Some(expected));
+        assert_eq!(read_refusals(reports.remove(0).content), expected);
         let provider = world.attached.get(id).unwrap();
         provider.check_identity().await.unwrap_err();
     }

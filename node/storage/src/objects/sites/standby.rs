@@ -269,7 +269,7 @@ impl Gateway {
             PeerRequest::List(list) => {
                 require(Permission::ListBucketVersions, "")?;
                 let mut page = replication::list(tables, id, list.after.as_ref()).map_err(state_fault)?;
-                // The caller may run 0.4.0.
+                // Only `Examine` reports what a marker has expired.
                 for version in &mut page.versions {
                     version.replica.expired = None;
                 }

@@ -134,14 +134,4 @@ impl DemandRegistry {
             received_by_bucket: received.into_iter().take(MAX_REPORTED).collect(),
         }
     }
-
-    /// The demands for a leader of release 0.4.0. It knows no fence, so it gets none that could cost history after its
-    /// write has ended.
-    pub(crate) fn unfenced(&self) -> Vec<SpaceDemand> {
-        let demands = self.report().demands.into_iter();
-        demands
-            .filter(|demand| demand.is_waiting || demand.space.is_unsent)
-            .map(|demand| demand.space)
-            .collect()
-    }
 }

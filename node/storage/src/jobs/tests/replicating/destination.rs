@@ -45,8 +45,6 @@ pub(super) struct State {
     pub(super) incarnation: u32,
     pub(super) listed: Vec<ListedVersion>,
     pub(super) findings: Vec<Finding>,
-    /// Refuses the requests that 0.4.0 does not know.
-    pub(super) is_old: bool,
     pub(super) unlistable_key: Option<String>,
     pub(super) peer_requests: Vec<PeerRequest>,
     /// Peer requests of any kind.
@@ -274,9 +272,6 @@ impl VersionedStore for Destination {
                 next: None,
             }),
             PeerRequest::Sealed(_) => unreachable!("a bucket pair seals nothing"),
-            PeerRequest::Examine(_) | PeerRequest::Check(_) if state.is_old => {
-                return Box::pin(ready(Err(self.error(ErrorKind::invalid("unknown request")))));
-            }
             PeerRequest::Examine(_) => PeerResponse::Examined(ExaminedPage {
                 page: VersionPage {
                     versions: state.listed.clone(),
@@ -297,9 +292,6 @@ impl VersionedStore for Destination {
             PeerRequest::Remove(_) => {
                 state.peer_requests.push(request);
                 PeerResponse::Done
-            }
-            PeerRequest::Marker(marker) if state.is_old && marker.replica.expired.is_some() => {
-                return Box::pin(ready(Err(self.error(ErrorKind::invalid("unknown field")))));
             }
             PeerRequest::Marker(_) | PeerRequest::Attributes(_) => {
                 state.peer_requests.push(request);

@@ -407,32 +407,30 @@ async fn standby_gets_origins_and_never_becomes_plain() {
 }
 
 #[tokio::test]
-async fn expiry_marker_names_its_version_unless_the_peer_is_old() {
+async fn expiry_marker_names_its_version() {
     let source = Source::new().await;
     source.there.state.lock().role = Some(Role::Standby);
-    for (key, is_old) in [("a", false), ("b", true)] {
-        source.there.state.lock().is_old = is_old;
-        source.write(key, &[1]).await;
-        source.step().await;
-        let record = queries::bucket(&source.world.metadata.local(), source.bucket).unwrap();
-        let expire = ExpireObjects {
-            bucket: source.bucket,
-            documents_revision: record.unwrap().documents_revision,
-            targets: vec![ExpireTarget {
-                key: key.parse().unwrap(),
-                version: source.current(key).version,
-                is_current: true,
-                tags: Vec::new(),
-            }],
-        };
-        source.execute(Command::ExpireObjects(expire)).await;
-        source.step().await;
-        let request = source.there.state.lock().peer_requests.pop();
-        let Some(PeerRequest::Marker(marker)) = request else {
-            panic!("no marker was sent for {key}");
-        };
-        assert_eq!(marker.replica.expired.is_none(), is_old);
-    }
+    let key = "a";
+    source.write(key, &[1]).await;
+    source.step().await;
+    let record = queries::bucket(&source.world.metadata.local(), source.bucket).unwrap();
+    let expire = ExpireObjects {
+        bucket: source.bucket,
+        documents_revision: record.unwrap().documents_revision,
+        targets: vec![ExpireTarget {
+            key: key.parse().unwrap(),
+            version: source.current(key).version,
+            is_current: true,
+            tags: Vec::new(),
+        }],
+    };
+    source.execute(Command::ExpireObjects(expire)).await;
+    source.step().await;
+    let request = source.there.state.lock().peer_requests.pop();
+    let Some(PeerRequest::Marker(marker)) = request else {
+        panic!("no marker was sent for {key}");
+    };
+    assert!(marker.replica.expired.is_some());
     source.world.shutdown().await;
 }
 

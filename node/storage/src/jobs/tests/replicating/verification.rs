@@ -140,7 +140,7 @@ async fn switch_needs_a_clean_comparison_after_the_demotion() {
     assert!(source.verify().await.notes[0].what.contains(&id));
 
     // The peer may expire the noncurrent version, but not the current one.
-    source.there.state.lock().is_old = true;
+    source.there.state.lock().findings.clear();
     for missing in [0, 1] {
         source.there.state.lock().listed.pop();
         assert_eq!(fresh_comparison(&source).await.count(Kind::Missing), missing);
