@@ -120,6 +120,17 @@ pub struct FindingLabel {
     code: String,
     #[prost(string, tag = "2")]
     subject: String,
+    /// Release 0.7.0 sends none, and skips them.
+    #[prost(string, repeated, tag = "3")]
+    backends: Vec<String>,
+}
+
+impl FindingLabel {
+    fn finding(&self, code: Code, what: &str) -> Finding {
+        Finding::new(code, what)
+            .about(&self.subject)
+            .about_backends(self.backends.clone())
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -266,6 +277,7 @@ impl About {
             let label = FindingLabel {
                 code: finding.code.name().to_owned(),
                 subject: finding.subject,
+                backends: finding.backends,
             };
             let what = finding.what;
             if finding.code.is_problem() {
@@ -282,11 +294,12 @@ impl About {
     pub fn findings(&self) -> Vec<Finding> {
         let problems = self.problems.iter().enumerate().map(|(index, what)| {
             let label = self.problem_labels.get(index).cloned().unwrap_or_default();
-            Finding::new(Code::of_problem(&label.code), what).about(&label.subject)
+            label.finding(Code::of_problem(&label.code), what)
         });
-        let notes = self.notes.iter().filter_map(|Note { label, what }| {
-            Some(Finding::new(Code::named(&label.code)?, what).about(&label.subject))
-        });
+        let notes = self
+            .notes
+            .iter()
+            .filter_map(|Note { label, what }| Some(label.finding(Code::named(&label.code)?, what)));
         problems.chain(notes).collect()
     }
 
@@ -442,6 +455,30 @@ impl NodeReport {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// `FindingLabel` as release 0.7.0 declares it.
+    #[derive(Clone, PartialEq, Message)]
+    struct PreviousLabel {
+        #[prost(string, tag = "1")]
+        code: String,
+        #[prost(string, tag = "2")]
+        subject: String,
+    }
+
+    #[test]
+    fn findings_keep_their_backends_except_with_the_previous_release() {
+        let plain = Finding::new(Code::ProviderFailing, "slow");
+        let named = plain
+            .clone()
+            .about_backends(vec!["one".to_owned(), "two".to_owned()]);
+        let sent = About::with_findings(vec![named.clone()]).encode_to_vec();
+        let mut about = About::decode(sent.as_slice()).unwrap();
+        assert_eq!(about.findings(), [named]);
+
+        let previous = PreviousLabel::decode(about.problem_labels[0].encode_to_vec().as_slice()).unwrap();
+        about.problem_labels[0] = FindingLabel::decode(previous.encode_to_vec().as_slice()).unwrap();
+        assert_eq!(about.findings(), [plain]);
+    }
 
     #[test]
     fn a_voter_needs_the_keys_and_working_backends_of_the_leader() {

@@ -2493,6 +2493,10 @@ pub struct StatusFinding {
     /// The general remedy for this code.
     #[prost(string, tag = "6")]
     pub remedy: ::prost::alloc::string::String,
+    /// The backends that it covers, if it can cover several and therefore has no subject. Not in the CLI's `--json`.
+    #[prost(string, repeated, tag = "7")]
+    #[serde(skip)]
+    pub backends: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A budget that is not spent yet, but runs out before its month ends at the month's average rate.
 #[derive(serde::Serialize, serde::Deserialize)]

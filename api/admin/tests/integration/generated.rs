@@ -88,6 +88,7 @@ fn topic_services_are_up_to_date() {
     let mut builder = tonic_prost_build::configure()
         .generate_default_stubs(true)
         .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")
+        .field_attribute(".holdfast.admin.v1.StatusFinding.backends", "#[serde(skip)]")
         .message_attribute(".", "#[serde(default)]");
     let topics = protox::compile(&protos, [in_api("proto")]).unwrap();
     let extensible = topics

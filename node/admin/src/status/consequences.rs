@@ -1,4 +1,4 @@
-//! Omits findings that follow from another one, and whose remedy would mislead.
+//! Relates an unreachable node to the findings about its disks.
 
 use node_common::findings::{Code, Finding};
 use node_storage::replicas::ListedBackend;
@@ -21,11 +21,38 @@ pub(super) fn omit_disks_of_unreachable_nodes(found: &mut Vec<Finding>, backends
     }
 }
 
+/// Adds a node's disks to its `peer-unreachable`, so that their findings are grouped under it.
+pub(super) fn name_disks_of_unreachable_nodes(found: &mut [Finding], backends: &[ListedBackend]) {
+    for finding in found
+        .iter_mut()
+        .filter(|finding| finding.code == Code::PeerUnreachable)
+    {
+        for disk in backends {
+            let Some(owner) = &disk.node else { continue };
+            if finding.node.as_deref() == Some(owner.as_str()) {
+                finding.backends.push(disk.name.to_string());
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use node_storage::testing::{Options, World};
 
     use super::*;
+
+    #[tokio::test]
+    async fn an_unreachable_node_concerns_only_its_disks() {
+        let world = World::with(Options::two_copies()).await;
+        world.change_policy(|policy| policy.backends[0].node = Some("owner".parse().unwrap()));
+        let mut found =
+            ["owner", "another"].map(|node| Finding::new(Code::PeerUnreachable, "").on_node(node));
+        name_disks_of_unreachable_nodes(&mut found, &world.attached.policy().backends);
+        assert_eq!(found[0].backends, ["memory-1"]);
+        assert!(found[1].backends.is_empty());
+        world.shutdown().await;
+    }
 
     #[tokio::test]
     async fn a_stopped_node_is_no_reason_to_check_a_mount() {

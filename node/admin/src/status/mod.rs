@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use api_admin::port::{ClusterStatus, Difference, NodeReport, NodeStatus, Role, Vote};
 use api_admin::proto::{Assessment, Health, StatusFinding};
-use consequences::omit_disks_of_unreachable_nodes;
+use consequences::{name_disks_of_unreachable_nodes, omit_disks_of_unreachable_nodes};
 use health::Findings;
 use idle_providers::IDLE_AFTER;
 use node_cluster::backup::position::Position;
@@ -166,10 +166,7 @@ impl AdminService {
         found.extend(facts.findings(&status.nodes));
         for probe in &facts.failed_probes {
             let is_same = |other: &Finding| {
-                // A node reports all its failing providers in one finding.
-                let is_named = other.subject == probe.subject
-                    || other.what.contains(&format!("provider {} ", probe.subject));
-                other.code == probe.code && other.node == probe.node && is_named
+                other.code == probe.code && other.node == probe.node && other.concerns(&probe.subject)
             };
             if !found.iter().any(is_same) {
                 found.push(probe.clone());
@@ -189,6 +186,7 @@ impl AdminService {
         };
         found.append(&mut findings.list);
         omit_disks_of_unreachable_nodes(&mut found, &self.backends.policy().backends);
+        name_disks_of_unreachable_nodes(&mut found, &self.backends.policy().backends);
         found.sort_by_key(|finding| (finding.code.severity(), finding.code));
 
         let mut assessment = assessment(found);
@@ -317,6 +315,7 @@ pub(crate) fn assessment(findings: Vec<Finding>) -> Assessment {
         message.remedy = finding.code.remedy().to_owned();
         message.node = finding.node;
         message.subject = finding.subject;
+        message.backends = finding.backends;
         message.what = finding.what;
         assessment.findings.push(message);
     }
@@ -593,7 +592,7 @@ impl Facts<'_> {
         if !unusable.is_empty() {
             let names = unusable.iter().map(String::as_str);
             let what = format!("it cannot use these backends: {}", listed(names));
-            found.push(Finding::new(Code::BackendUnusable, what));
+            found.push(Finding::new(Code::BackendUnusable, what).about_backends(unusable));
         }
         if let Some(about) = self.about(NodeId(node.id)) {
             found.extend(about.findings());

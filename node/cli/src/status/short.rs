@@ -64,6 +64,7 @@ fn findings(assessment: &Assessment, terminal: Terminal) -> String {
         is_problem: found.is_problem(),
         node: found.node.as_deref(),
         subject: &found.subject,
+        backends: &found.backends,
         what: &found.what,
         remedy: &found.remedy,
     });

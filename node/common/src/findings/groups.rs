@@ -1,6 +1,7 @@
 //! Groups findings by their cause, for a terminal and the console.
 //!
 //! A finding is listed under a cause only if exactly one group can explain it. Every finding stays visible.
+//! Codes, subjects and backends decide the groups. A message only decides how much of it, and of its remedy, is shown.
 
 use super::Code;
 
@@ -11,6 +12,8 @@ pub struct Reported<'a> {
     pub is_problem: bool,
     pub node: Option<&'a str>,
     pub subject: &'a str,
+    /// Empty from release 0.7.0, whose findings are then grouped by code and subject alone.
+    pub backends: &'a [String],
     pub what: &'a str,
     pub remedy: &'a str,
 }
@@ -149,9 +152,8 @@ impl<'a> Reported<'a> {
         self.what.contains(fixed)
     }
 
-    fn mentions(&self, name: &str) -> bool {
-        let mut words = self.what.split([' ', ',', ':', ';']);
-        !name.is_empty() && (self.subject == name || words.any(|word| word == name))
+    fn concerns(&self, name: &str) -> bool {
+        super::concerns(self.subject, self.backends, name)
     }
 
     fn explains(&self, symptom: &Reported<'_>) -> bool {
@@ -169,16 +171,16 @@ impl<'a> Reported<'a> {
         let is_over_budget = self.is_over_budget();
         let is_full = matches!(cause, Code::DiskFull | Code::QuotaFull | Code::ClassFull);
         match effect {
-            Code::ProviderFailing => cause == Code::BackendNotAttached && symptom.mentions(self.subject),
+            Code::ProviderFailing => cause == Code::BackendNotAttached && symptom.concerns(self.subject),
             Code::BackendUnusable => {
-                let (_, names) = symptom.what.rsplit_once(": ").unwrap_or_default();
-                let is_named = names.split(", ").all(|name| self.mentions(name));
+                let names = symptom.backends;
+                let is_named = !names.is_empty() && names.iter().all(|name| self.concerns(name));
                 cause == Code::PeerUnreachable || (is_down && cause != effect && is_named)
             }
             Code::BudgetTooLow | Code::BudgetForecast | Code::ProviderUnchecked => {
                 cause == Code::BudgetSpent && self.subject == symptom.subject
             }
-            Code::GarbageStuck => (is_down || is_over_budget) && self.mentions(symptom.subject),
+            Code::GarbageStuck => (is_down || is_over_budget) && self.concerns(symptom.subject),
             Code::ClassFull => cause == Code::QuotaFull,
             Code::SpreadUnmet => is_down || cause == Code::BackendCordoned,
             Code::BackupDelayed => is_over_budget,
@@ -204,9 +206,14 @@ mod tests {
             is_problem: code.is_problem(),
             node: Some(node).filter(|node| !node.is_empty()),
             subject,
+            backends: &[],
             what,
             remedy: code.remedy(),
         }
+    }
+
+    fn covering<'a>(finding: Reported<'a>, backends: &'a [String]) -> Reported<'a> {
+        Reported { backends, ..finding }
     }
 
     /// Each group as its causes, then `<` and its consequences.
@@ -268,12 +275,49 @@ mod tests {
 
     #[test]
     fn an_unusable_backend_folds_only_under_its_own_fault() {
+        let names = ["one".to_owned(), "two".to_owned()];
+        let groups = by_cause([
+            found(Code::DiskFaulty, "", "one", "faulty"),
+            covering(found(Code::BackendUnusable, "a", "", ": one"), &names[..1]),
+            covering(found(Code::BackendUnusable, "b", "", ": one, two"), &names),
+        ]);
+        assert_eq!(outline(&groups), ["faulty<a: one", "b: one, two<"]);
+    }
+
+    #[test]
+    fn rewording_a_message_does_not_change_its_group() {
+        let one = ["one".to_owned()];
+        let two = ["two".to_owned()];
+        for what in [
+            "",
+            "reworded",
+            "provider one is slow: one",
+            "provider two is slow: two",
+        ] {
+            let about = |code, subject| found(code, "", subject, what);
+            let detached = about(Code::BackendNotAttached, "one");
+            let failing = covering(about(Code::ProviderFailing, ""), &one);
+            for (cause, symptom, is_explained) in [
+                (detached, failing, true),
+                (detached, covering(about(Code::ProviderFailing, ""), &two), false),
+                (failing, covering(about(Code::BackendUnusable, ""), &one), true),
+                (failing, covering(about(Code::BackendUnusable, ""), &two), false),
+                (failing, about(Code::GarbageStuck, "one"), true),
+                (failing, about(Code::GarbageStuck, "two"), false),
+            ] {
+                let groups = by_cause([cause, symptom]);
+                assert_eq!(groups.len() == 1, is_explained, "{groups:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_finding_without_backends_stands_alone() {
         let groups = by_cause([
             found(Code::DiskFaulty, "", "one", "faulty"),
             found(Code::BackendUnusable, "a", "", ": one"),
-            found(Code::BackendUnusable, "b", "", ": one, two"),
         ]);
-        assert_eq!(outline(&groups), ["faulty<a: one", "b: one, two<"]);
+        assert_eq!(outline(&groups), ["faulty<", "a: one<"]);
     }
 
     #[test]

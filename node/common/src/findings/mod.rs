@@ -15,7 +15,9 @@ pub struct Finding {
     pub node: Option<String>,
     /// The name of the backend, job, bucket or key. Empty if the code and the node identify the finding.
     pub subject: String,
-    /// The observed facts, and what to do about them.
+    /// The backends that it covers, if it can cover several and therefore has no subject.
+    pub backends: Vec<String>,
+    /// The observed facts, and what to do about them. Names that a program needs belong in the other fields.
     pub what: String,
 }
 
@@ -25,6 +27,7 @@ impl Finding {
             code,
             node: None,
             subject: String::new(),
+            backends: Vec::new(),
             what: what.into(),
         }
     }
@@ -40,6 +43,22 @@ impl Finding {
         self.subject = subject.to_owned();
         self
     }
+
+    /// Sets the backends that it covers.
+    #[must_use]
+    pub fn about_backends(mut self, names: Vec<String>) -> Self {
+        self.backends = names;
+        self
+    }
+
+    /// Whether `name` is its subject or one of its backends.
+    pub fn concerns(&self, name: &str) -> bool {
+        concerns(&self.subject, &self.backends, name)
+    }
+}
+
+fn concerns(subject: &str, backends: &[String], name: &str) -> bool {
+    !name.is_empty() && (subject == name || backends.iter().any(|backend| backend == name))
 }
 
 impl std::fmt::Display for Finding {

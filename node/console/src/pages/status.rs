@@ -40,6 +40,7 @@ fn reported(finding: &StatusFinding) -> Reported<'_> {
         is_problem: finding.is_problem(),
         node: finding.node.as_deref(),
         subject: &finding.subject,
+        backends: &finding.backends,
         what: &finding.what,
         remedy: &finding.remedy,
     }

@@ -53,7 +53,7 @@ impl Job for ProbeBackends {
         }
         shared
             .local_status
-            .set_problem(Code::ProviderFailing, shared.backends.provider_problem());
+            .set_finding(Code::ProviderFailing, shared.backends.provider_problem());
         Ok(())
     }
 }

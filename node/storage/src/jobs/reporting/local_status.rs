@@ -50,7 +50,7 @@ pub struct LocalNodeStatus {
     reserve: Reserve,
     is_managed: bool,
     /// Open problems and notes by code and subject, each with the time from which it is reported.
-    problems: Mutex<BTreeMap<FindingKey, (Instant, String)>>,
+    problems: Mutex<BTreeMap<FindingKey, (Instant, Finding)>>,
     /// Node-local keys that were reloaded and take effect at the next start.
     awaiting_restart: Mutex<Vec<String>>,
     logins: Mutex<BTreeMap<String, String>>,
@@ -129,12 +129,22 @@ impl LocalNodeStatus {
     }
 
     pub(crate) fn set_problem_after(&self, delay: Duration, code: Code, subject: &str, what: Option<String>) {
-        let key = (code, subject.to_owned());
+        let finding = what.map(|what| Finding::new(code, what).about(subject));
+        self.store(delay, (code, subject.to_owned()), finding);
+    }
+
+    /// Like [`set_problem`](Self::set_problem), for a finding of this code that covers several backends.
+    pub(crate) fn set_finding(&self, code: Code, finding: Option<Finding>) {
+        self.store(code.delay(), (code, String::new()), finding);
+    }
+
+    fn store(&self, delay: Duration, key: FindingKey, finding: Option<Finding>) {
         let mut problems = self.problems.lock();
         let earlier = problems.remove(&key);
-        if let Some(text) = what {
+        if let Some(mut finding) = finding {
             let from = earlier.map_or_else(|| raft_time::monotonic() + delay, |(from, _)| from);
-            problems.insert(key, (from, text.chars().take(MAX_PROBLEM_CHARS).collect()));
+            finding.what = finding.what.chars().take(MAX_PROBLEM_CHARS).collect();
+            problems.insert(key, (from, finding));
         }
     }
 
@@ -146,9 +156,9 @@ impl LocalNodeStatus {
 
     fn findings_at(&self, now: Instant) -> Vec<Finding> {
         let problems = self.problems.lock();
-        let due = problems.iter().filter(|(_, (from, _))| *from <= now);
+        let due = problems.values().filter(|(from, _)| *from <= now);
         due.take(MAX_REPORTED_KEYS)
-            .map(|((code, subject), (_, text))| Finding::new(*code, text).about(subject))
+            .map(|(_, finding)| finding.clone())
             .collect()
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use node_backend::breaker::Outlook;
 use node_backend::s3::ProviderResponse;
 use node_backend::{ErrorKind, Operation};
+use node_common::findings::{Code, Finding};
 use node_planner::{Availability, Health};
 use raft::View;
 use raft_machine::queries;
@@ -144,10 +145,11 @@ impl Backends {
     }
 
     /// Names the providers that are slow, or refuse or fail requests, with their last error codes.
-    pub(crate) fn provider_problem(&self) -> Option<String> {
+    pub(crate) fn provider_problem(&self) -> Option<Finding> {
         let policy = self.policy();
         let all = self.all();
         let mut problems = Vec::new();
+        let mut names = Vec::new();
         for name in policy.providers() {
             let problem = match all.iter().find(|attached| **attached.backend.name() == *name) {
                 Some(attached) => self.problem_of(attached),
@@ -160,9 +162,11 @@ impl Backends {
             };
             if let Some(problem) = problem {
                 problems.push(format!("provider {name} {problem}"));
+                names.push(name.to_string());
             }
         }
-        (!problems.is_empty()).then(|| problems.join("; "))
+        (!problems.is_empty())
+            .then(|| Finding::new(Code::ProviderFailing, problems.join("; ")).about_backends(names))
     }
 
     pub(crate) fn providers_refusing_reads(&self) -> Vec<BackendId> {

@@ -26,7 +26,8 @@ async fn probe(world: &World) {
 #[track_caller]
 fn assert_named(world: &World, words: &str) {
     let problem = world.attached.provider_problem().unwrap();
-    assert!(problem.contains(&format!("memory-1 {words}")), "{problem}");
+    assert!(problem.what.contains(&format!("memory-1 {words}")), "{problem}");
+    assert!(problem.concerns("memory-1"), "{problem:?}");
 }
 
 #[tokio::test]
@@ -194,7 +195,7 @@ async fn problem_quotes_the_last_error_code() {
         }
         assert_named(&world, words);
     }
-    assert!(!world.attached.provider_problem().unwrap().contains("key"));
+    assert!(!world.attached.provider_problem().unwrap().what.contains("key"));
     assert_eq!(store(&world, "k", SMALL).await.len(), 2);
     assert_eq!(world.attached.provider_problem(), None);
     world.shutdown().await;
