@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 
 /// Why a data directory was not opened, or a node not started.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// Another process has the directory open.
     #[error("{} is in use by another process; stop that process first (each node needs its own data directory)", path.display())]
@@ -136,7 +135,6 @@ pub enum Error {
 
 /// What is wrong with a data directory.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Damage {
     /// The identity file cannot be read.
     #[error("IDENTITY cannot be read: {0}")]
@@ -222,7 +220,6 @@ impl Error {
 
 /// Why a state export cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CopyError {
     /// Reading or decrypting the export failed, or its files cannot be written.
     #[error(transparent)]

@@ -31,7 +31,6 @@ pub enum Verdict {
 }
 
 /// Returns how long a task pauses at these points, of which there is at least one, and how its step ends.
-#[doc(hidden)]
 pub type Hook = fn(Points) -> (Duration, Verdict);
 
 thread_local! {
@@ -39,7 +38,6 @@ thread_local! {
 }
 
 /// Sets the calling thread's hook. Only builds with debug assertions call it.
-#[doc(hidden)]
 pub fn install(hook: Hook) {
     HOOK.set(Some(hook));
 }

@@ -19,7 +19,6 @@ const ECHO_WAIT: Duration = Duration::from_secs(5);
 
 /// Why the process cannot go on.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum FatalCause {
     /// Writing to the log database failed.
     #[error("writing to the Raft log failed: {0}")]

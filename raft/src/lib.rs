@@ -41,7 +41,6 @@
 )]
 
 pub mod failpoint;
-#[doc(hidden)]
 pub mod memory;
 
 mod clock;
@@ -82,7 +81,6 @@ mod testing;
 pub use clock::{Clock, ClockVerdict, FakeClock, SystemClock, TOLERANCE};
 pub use compaction::CompactionLimits;
 pub use copy::{CopyAbout, LogSegment, StateCopy, check_copy};
-#[doc(hidden)]
 pub use copy::{LogComparison, LogFingerprints};
 pub use error::{CopyError, Damage, Error};
 pub use fatal::{Fatal, FatalCause};
@@ -97,7 +95,6 @@ pub use incarnation::{
 pub use monitor::{Finding, PeerLink};
 pub use network::{Dial, PeerIo, PeerStream};
 pub use node::{Node, NodeOptions};
-#[doc(hidden)]
 pub use opaque::Opaque;
 pub use peering::{Admission, Divergence, Join, Peering, Witness};
 pub use session::{ExecuteError, OpenSessionError, Session, SessionOptions};

@@ -237,7 +237,6 @@ impl AdminClient {
     }
 
     /// Like [`apply_settings`](Self::apply_settings), with the metadata of the response, which has its warnings.
-    #[doc(hidden)]
     pub async fn apply_settings_verbosely(
         &mut self,
         request: ApplySettings,

@@ -3,7 +3,6 @@
 use crate::proto::{Entity, EntityChange, EntityGrant, EntityName};
 
 impl EntityName {
-    #[doc(hidden)]
     pub fn new(kind: &str, name: &str) -> Self {
         Self {
             kind: kind.to_owned(),
@@ -13,14 +12,12 @@ impl EntityName {
 }
 
 impl EntityGrant {
-    #[doc(hidden)]
     pub fn new(place: String, write: bool) -> Self {
         Self { place, write }
     }
 }
 
 impl EntityChange {
-    #[doc(hidden)]
     pub fn new(kind: &str, name: &str, fill: impl FnOnce(&mut Self)) -> Self {
         let mut change = Self {
             kind: kind.to_owned(),
@@ -34,7 +31,6 @@ impl EntityChange {
 
 impl Entity {
     /// Its lists that are not empty, each with a title.
-    #[doc(hidden)]
     pub fn summary(&self) -> Vec<(&'static str, String)> {
         let places = |write: bool| {
             let grants = self.grants.iter().filter(|grant| grant.write == write);

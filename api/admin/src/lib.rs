@@ -29,10 +29,8 @@ mod wire;
 pub use backup::BackupPieces;
 pub use client::AdminClient;
 pub use server::{AdminStream, serve, serve_routes, serve_with_routes, with_admin_service};
-#[doc(hidden)]
 pub use server::{CallerStream, serve_callers};
 pub use service::admin as authenticated_admin;
-#[doc(hidden)]
 pub use service::caller as authenticated_caller;
 pub use status::CallError;
 

@@ -27,7 +27,6 @@ use std::future::Future;
 pub use backends::{Backend, BackendState};
 pub use backups::Backup;
 use bytes::Bytes;
-#[doc(hidden)]
 pub use caller::{AdminCaller, CredentialKind};
 pub use drains::{BackendAction, ChangeBackend, Drain, ListLosses, Loss, LossPage};
 pub use error::Error;
@@ -242,7 +241,6 @@ pub trait AdminGateway: Clone + Send + Sync + 'static {
     }
 
     /// Like [`change_backend`](Self::change_backend), for a node that authorizes the request's arguments.
-    #[doc(hidden)]
     fn change_backend_as(
         &self,
         caller: AdminCaller,
@@ -252,7 +250,6 @@ pub trait AdminGateway: Clone + Send + Sync + 'static {
     }
 
     /// Like [`control_job`](Self::control_job), for a node that authorizes the request's arguments.
-    #[doc(hidden)]
     fn control_job_as(
         &self,
         caller: AdminCaller,
@@ -262,7 +259,6 @@ pub trait AdminGateway: Clone + Send + Sync + 'static {
     }
 
     /// Like [`apply_settings`](Self::apply_settings), for a node that authorizes the request's arguments.
-    #[doc(hidden)]
     fn apply_settings_as(
         &self,
         caller: AdminCaller,

@@ -10,7 +10,6 @@
 include!("wire/holdfast.admin.v1.topics.rs");
 
 impl Health {
-    #[doc(hidden)]
     pub fn has_single_replica(&self) -> bool {
         // Only a finished redundancy check shows whether there is an off-site copy.
         self.replication_factor == 1
@@ -20,7 +19,6 @@ impl Health {
 }
 
 impl StatusFinding {
-    #[doc(hidden)]
     pub fn is_problem(&self) -> bool {
         self.severity != "note"
     }
@@ -28,7 +26,6 @@ impl StatusFinding {
 
 impl Assessment {
     /// The findings that belong in `ClusterStatus::problems`.
-    #[doc(hidden)]
     pub fn problems(&self) -> Vec<crate::port::Problem> {
         let problems = self.findings.iter().filter(|finding| finding.is_problem());
         problems
@@ -41,7 +38,6 @@ impl Assessment {
 }
 
 impl RequestTotal {
-    #[doc(hidden)]
     pub fn named(kind: &str, name: &str) -> Self {
         Self {
             kind: kind.to_owned(),
@@ -50,7 +46,6 @@ impl RequestTotal {
         }
     }
 
-    #[doc(hidden)]
     pub fn include(&mut self, other: &Self) {
         self.requests += other.requests;
         self.errors += other.errors;

@@ -63,7 +63,6 @@ pub struct BucketChange {
 
 /// The inputs of authorization, and the optional settings of what a request creates.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct RequestContext {
     /// The connection.
     pub connection: Connection,
@@ -79,10 +78,8 @@ pub struct RequestContext {
     /// `x-amz-expected-bucket-owner`.
     pub expected_owner: Option<String>,
     /// The revision of the setting that a change replaces, as its author saw it.
-    #[doc(hidden)]
     pub seen: Option<raft_types::Digest>,
     /// Set if another cluster replicates the version that the request writes.
-    #[doc(hidden)]
     pub replica: Option<Box<raft_types::replication::Replica>>,
     /// `x-amz-bypass-governance-retention`.
     pub bypasses_governance: bool,
@@ -91,26 +88,20 @@ pub struct RequestContext {
     /// Whether a copy gets the tags of `attributes` instead of its source's.
     pub replaces_tags: bool,
     /// Whether the tags of `attributes` come from a source where the caller may not read them.
-    #[doc(hidden)]
     pub has_hidden_tags: bool,
     /// `x-amz-website-redirect-location` of a new object.
-    #[doc(hidden)]
     pub website_redirect: Option<String>,
     /// Whether a copy gets `website_redirect` instead of its source's. As on AWS, every S3 request does.
-    #[doc(hidden)]
     pub replaces_redirect: bool,
     /// The storage class of a new object, unless it is `STANDARD`.
     pub storage_class: Option<String>,
     /// The key that encrypts the object.
     pub customer_key: Option<CustomerKey>,
     /// Set if the request asks for SSE-KMS.
-    #[doc(hidden)]
     pub kms: Option<KmsEncryption>,
     /// Whether a copy stays under its source's named key, unless it goes to another bucket with a default key.
-    #[doc(hidden)]
     pub keeps_kms_key: bool,
     /// Receives the named key of a write.
-    #[doc(hidden)]
     pub kms_report: KmsReport,
     /// The settings of a new bucket.
     pub new_bucket: BucketChange,
@@ -130,19 +121,16 @@ impl RequestContext {
     }
 
     /// Whether the request names a method of encryption, which overrides the bucket's default.
-    #[doc(hidden)]
     pub fn states_encryption(&self) -> bool {
         self.stated.encryption || self.kms.is_some() || self.customer_key.is_some()
     }
 
     /// Whether the request names a storage class, which may be `STANDARD`.
-    #[doc(hidden)]
     pub fn states_storage_class(&self) -> bool {
         self.stated.storage_class
     }
 
     /// Makes `storage_class` override the bucket's default, even if it is `None` for `STANDARD`.
-    #[doc(hidden)]
     pub fn state_storage_class(&mut self) {
         self.stated.storage_class = true;
     }

@@ -24,7 +24,6 @@ mod copy;
 pub mod current;
 mod denial;
 mod error;
-#[doc(hidden)]
 pub mod feed;
 mod identity;
 mod intent;
@@ -51,7 +50,6 @@ use crate::documents::website::Website;
 pub use crate::context::{
     AuthType, BucketChange, Client, Connection, CustomerKey, RequestContext, TlsVersion,
 };
-#[doc(hidden)]
 pub use crate::context::{KmsEncryption, KmsReport};
 pub use crate::time::UnixMillis;
 pub use body::{BodyError, Digests, VerifiedBody};
@@ -60,7 +58,7 @@ pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumType, ObjectChecksum};
 pub use conditions::{ETagMatch, ReadConditions, ReadVerdict, WriteConditions};
 pub use configuration::{ObjectDescription, ObjectDetails, Resource, StorageClasses};
 pub use copy::{Copied, CopyObject, CopyPart, CopySource};
-pub use early_kms::EarlyKms;
+pub use denial::Denial;
 pub use error::{Condition, Error};
 pub use identity::{Caller, Credential, Owner, RequestId, RequestInfo, SecretKey};
 pub use intent::Intent;
@@ -385,7 +383,6 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
     }
 
     /// The XML of a bucket's notification, replication or website configuration.
-    #[doc(hidden)]
     fn bucket_rules(
         &self,
         view: Self::View,
@@ -398,7 +395,6 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
     }
 
     /// Validates and stores such a configuration. An empty text deletes it.
-    #[doc(hidden)]
     fn put_bucket_rules(
         &self,
         _view: Self::View,
@@ -411,7 +407,6 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
     }
 
     /// Serves a request of another cluster that replicates to the bucket.
-    #[doc(hidden)]
     fn replicate(
         &self,
         _view: Self::View,
@@ -423,13 +418,11 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
     }
 
     /// Fails if the named key of a version that was found cannot be used.
-    #[doc(hidden)]
     fn check_named_key(&self, _handle: &Self::Handle) -> Result<(), Error> {
         Ok(())
     }
 
     /// The `x-amz-replication-status` of a version that was found.
-    #[doc(hidden)]
     fn replication_status(&self, _handle: &Self::Handle) -> Option<&'static str> {
         None
     }
@@ -461,7 +454,6 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
     }
 
     /// The website at a host name: that of the bucket it is assigned to, or else that of `subdomain`.
-    #[doc(hidden)]
     fn website(
         &self,
         _view: &Self::View,
@@ -472,7 +464,6 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
     }
 
     /// Like [`find_object`](Self::find_object), for the anonymous visitor of a website.
-    #[doc(hidden)]
     fn find_page(
         &self,
         _view: &Self::View,
@@ -498,7 +489,6 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
     }
 
     /// One page of a bucket's change feed; `None` if the changes after the cursor are not all available.
-    #[doc(hidden)]
     fn read_changes(
         &self,
         _view: Self::View,
@@ -509,7 +499,6 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
     }
 
     /// Completes when a read after the cursor may have a new result.
-    #[doc(hidden)]
     fn await_changes(
         &self,
         _bucket: raft_types::BucketId,

@@ -16,7 +16,6 @@
 pub mod auth;
 pub mod body;
 pub mod proxy;
-#[doc(hidden)]
 pub mod sts;
 
 mod checksum;
@@ -43,13 +42,10 @@ use crate::{code, time};
 
 pub use code::ErrorCode;
 pub use config::{Limits, S3Config, S3Options, ServerSideEncryption};
-#[doc(hidden)]
 pub use event_record::event_record;
 pub use observe::{Ending, RequestDetails, RequestObserver, RequestRecord};
-#[doc(hidden)]
 pub use observed_call::ObservedCall;
 pub use reply::ReplyBody;
 pub use service::{Answer, RequestIds, S3Service};
 pub use token::TokenKey;
-#[doc(hidden)]
 pub use website::WebsiteEndpoint;

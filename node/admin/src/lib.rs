@@ -25,7 +25,6 @@
     test,
     allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
 )]
-#![doc(hidden)]
 
 pub mod base;
 pub mod dispatch;

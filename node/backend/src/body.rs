@@ -121,7 +121,6 @@ impl Body {
     }
 
     /// Shares the MD5, if a provider needs it, with other bodies that have the same bytes.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_md5(mut self, md5: Option<SharedMd5>) -> Self {
         self.md5 = md5;
@@ -145,7 +144,6 @@ impl Body {
     }
 
     /// Whether a put of this body never waits for its source.
-    #[doc(hidden)]
     pub fn is_in_memory(&self) -> bool {
         matches!(self.source, Source::Memory(_))
     }

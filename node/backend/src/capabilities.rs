@@ -6,7 +6,6 @@ use raft_types::MillisUtc;
 
 /// A backend's capabilities. Remote backends detect them with a probe, so callers must not cache them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Capabilities {
     /// How a [`PutMode::Create`](crate::PutMode::Create) handles an existing key.
     pub create: CreateSupport,

@@ -11,10 +11,8 @@ mod server;
 mod wire;
 mod write_limit;
 
-#[doc(hidden)]
 pub use batch::{MAX_BATCHED_BYTES, batches_served, with_batching};
 pub use client::{Connect, DiskIo, RemoteDisk};
-#[doc(hidden)]
 pub use local::{DirectoryChange, LocalDisk};
 pub use server::DiskServer;
 

@@ -211,14 +211,12 @@ impl Error {
     }
 
     /// Whether the request failed in this node's queue, which says nothing about the backend.
-    #[doc(hidden)]
     pub fn is_from_local_queue(&self) -> bool {
         self.source().is_some_and(|cause| cause.is::<Queued>())
     }
 
     /// Whether the request raced with the provider's close of an idle connection, which says nothing about the
     /// provider. It may have taken effect.
-    #[doc(hidden)]
     pub fn is_idle_close(&self) -> bool {
         let mut causes = std::iter::successors(self.source(), |&cause| cause.source());
         matches!(self.0.kind, ErrorKind::Unavailable) && causes.any(|cause| cause.is::<IdleClose>())
@@ -226,7 +224,6 @@ impl Error {
 
     /// Whether a circuit breaker must not count this: it is from the local queue or an idle connection, or another
     /// request reports the same broken connection.
-    #[doc(hidden)]
     pub fn is_exempt_from_breaker(&self) -> bool {
         self.is_from_local_queue()
             || self.is_idle_close()

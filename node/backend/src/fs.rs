@@ -51,7 +51,6 @@ use crate::port::{Backend, Evidence, GetOptions, Head, PutMode, PutOptions, Repl
 use crate::space::Reserve;
 use failure::Failure;
 use headroom::Headroom;
-#[doc(hidden)]
 pub use pack::pack_of;
 use pack::{Address, Appender, Lister};
 use place::Place;
@@ -84,7 +83,6 @@ pub struct FsOptions {
 
 /// Whether new small attempts are packed. Off by default, because releases before feature level 7 cannot read packs.
 /// Clones share the setting.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Packing(Arc<AtomicBool>);
 
@@ -149,7 +147,6 @@ impl FsBackend {
     }
 
     /// Packs small attempts once `packing` is enabled. Only for a directory that a single machine uses.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_packing(self, packing: Packing) -> Self {
         Self { packing, ..self }

@@ -28,7 +28,6 @@ pub fn connector(trust: Arc<Trust>) -> Result<Connector, rustls::Error> {
 }
 
 /// Names its crypto provider, because rustls is built with two and has no default.
-#[doc(hidden)]
 pub fn tls_config(trust: Arc<Trust>) -> Result<ClientConfig, rustls::Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     Ok(ClientConfig::builder_with_provider(provider)

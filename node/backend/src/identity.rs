@@ -35,7 +35,6 @@ const TITLE: &str = "holdfast backend identity 1";
 const MAX_LENGTH: u64 = 4_096;
 
 /// The folder beside the identity that holds the backend's marker.
-#[doc(hidden)]
 pub const MARKER_FOLDER: &str = "marker";
 
 /// The owner of a backend.
@@ -119,7 +118,6 @@ async fn read_object(backend: &dyn Backend, prefix: &KeyPrefix) -> Result<Option
 }
 
 /// Like [`write_identity`], but also replaces a damaged identity. The caller must have evidence that the backend is its own.
-#[doc(hidden)]
 pub async fn mend_identity(backend: &dyn Backend, prefix: &KeyPrefix, identity: &Identity) -> Result<()> {
     let object = read_object(backend, prefix).await?;
     let Some(malformed) = object.filter(|bytes| Identity::parse(bytes).is_none()) else {
@@ -327,7 +325,6 @@ impl Identity {
 
 impl Verdict {
     /// Whether the identity is missing or damaged. It names no other owner then, so reads go on.
-    #[doc(hidden)]
     pub fn is_lost(&self) -> bool {
         matches!(self, Self::Missing | Self::Foreign(Foreign::Unreadable))
     }

@@ -49,14 +49,12 @@ pub mod disk;
 pub mod download;
 pub mod error;
 pub mod fault;
-#[doc(hidden)]
 pub mod file_system;
 pub mod findings;
 pub mod fs;
 pub mod guard;
 mod head;
 mod host;
-#[doc(hidden)]
 pub mod https;
 pub mod identity;
 pub mod key;
@@ -67,7 +65,6 @@ pub mod meter;
 pub mod observe;
 pub mod plain;
 pub mod port;
-#[doc(hidden)]
 pub mod request_clock;
 pub mod s3;
 mod shared_md5;
@@ -77,7 +74,6 @@ pub mod timeout;
 pub use body::{Body, BodyError, BodyWriter};
 pub use budget::{BodyMemory, Taken};
 pub use capabilities::Capabilities;
-#[doc(hidden)]
 pub use cause::IdleClose;
 pub use download::{ByteRange, Download, ReadBody};
 pub use error::{Class, Error, ErrorKind, Operation, Result};
@@ -89,5 +85,4 @@ pub use listing::{
     Entry, EntryKind, IncompleteId, ListRequest, Listing, Page, Position, ProviderVersion, Target, TargetKind,
 };
 pub use port::{Backend, Evidence, GetOptions, Head, PutMode, PutOptions, Reply, Stored};
-#[doc(hidden)]
 pub use shared_md5::SharedMd5;

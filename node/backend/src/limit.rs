@@ -21,7 +21,6 @@ use raft_types::BackendName;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-#[doc(hidden)]
 pub use queue_time::{QueueFlag, response_time};
 
 use crate::body::Body;
@@ -42,7 +41,6 @@ tokio::task_local! {
 /// Runs `work` on spare slots only, so that requests sent ahead of need cannot block the requests that precede them.
 ///
 /// Drops it and returns `None` if it finds no free slot, or another request has to wait for a backend that it uses.
-#[doc(hidden)]
 pub async fn preemptible<F: Future>(work: F) -> Option<F::Output> {
     let signal = Arc::new(Notify::new());
     tokio::select! {
@@ -113,7 +111,6 @@ impl<B: Backend> Limit<B> {
     }
 
     /// Limits the wait for a slot, so that two bodies that each wait for the other's slot fail instead of hanging.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_longest_wait(mut self, limit: Duration) -> Self {
         self.longest_wait = Some(limit);

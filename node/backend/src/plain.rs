@@ -22,7 +22,6 @@ pub use directory::Directory;
 pub use location::Location;
 pub use scan::{History, MAX_VERSIONS, ScanPage, ScanQuery, Skipped, Version};
 pub(crate) use scan::{NOT_UTF8, RESERVED, own_data};
-#[doc(hidden)]
 pub use versions::{Attribute, NewVersion, Part, Reread, VersionedStore};
 
 use crate::download::{ByteRange, ReadBody};
@@ -67,7 +66,6 @@ pub trait PlainStore: Debug + Send + Sync {
     }
 
     /// Whether the nearest existing folder above the key is empty, as the mount point of an absent disk is.
-    #[doc(hidden)]
     fn is_below_empty_folder<'a>(&'a self, _key: &'a str) -> Reply<'a, bool> {
         Box::pin(async { Ok(false) })
     }
@@ -160,7 +158,6 @@ pub trait PlainStore: Debug + Send + Sync {
     }
 
     /// Its writes of versions; `None` if the store is not at a provider.
-    #[doc(hidden)]
     fn versioned(&self) -> Option<&dyn VersionedStore> {
         None
     }

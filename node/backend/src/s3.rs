@@ -118,7 +118,6 @@ impl S3Backend {
     }
 
     /// Like [`open`](Self::open), but trusts only the PEM certificates in `authorities`, unless that is empty.
-    #[doc(hidden)]
     pub async fn open_with_authorities(
         name: BackendName,
         options: S3Options,
@@ -177,7 +176,6 @@ impl S3Backend {
 
     /// Keeps idle connections for longer than some providers do. The caller must repeat a request whose error
     /// [`is_idle_close`](Error::is_idle_close).
-    #[doc(hidden)]
     #[must_use]
     pub fn keeping_connections(self) -> Self {
         self.connector.pool.keep_connections();

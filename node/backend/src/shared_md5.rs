@@ -6,7 +6,6 @@ use md5::{Digest, Md5};
 use parking_lot::Mutex;
 
 /// An MD5 whose clones are all given the same bytes, in any pieces. The clone that is ahead hashes them.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct SharedMd5 {
     prefix: Arc<Mutex<Prefix>>,

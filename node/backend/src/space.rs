@@ -21,7 +21,6 @@ pub struct Reserve(Arc<Mutex<Option<u64>>>);
 
 /// One measurement of a file system, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Space {
     /// The size of the file system.
     pub total: u64,
@@ -34,7 +33,6 @@ pub struct Space {
     /// Not free, because this process has allocated it for bodies that are still arriving.
     pub preallocated: u64,
     /// Whether no inodes are left for object data.
-    #[doc(hidden)]
     pub lacks_inodes: bool,
 }
 

@@ -8,7 +8,6 @@
     test,
     allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
 )]
-#![doc(hidden)]
 
 mod backend_edits;
 mod backends;
@@ -91,6 +90,7 @@ serve requests for the whole cluster.
 Exit codes: 0 success (`status`: healthy); 1 refused or failed (`status`: problems found); 2 usage error; 4 no node \
 reachable, or no leader.";
 
+#[allow(missing_docs, reason = "clap would show a doc comment in `--help`")]
 #[derive(Args)]
 #[command(after_help = HELP, mut_args = tree::list_as_global, mut_subcommands = tree::present)]
 pub struct AdminArgs {
@@ -101,6 +101,7 @@ pub struct AdminArgs {
 }
 
 // `holdfast status`, which is short for `holdfast admin status`. No doc comment: clap would show it.
+#[allow(missing_docs, reason = "clap would show a doc comment in `--help`")]
 #[derive(Args)]
 #[command(after_help = HELP)]
 pub struct StatusArgs {
@@ -180,6 +181,7 @@ impl AdminError {
         Self::Other(error.to_string())
     }
 
+    /// The exit code of a command that ends with this error.
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) => USAGE,

@@ -10,6 +10,7 @@ use node_backend::space::{Reserve, Space};
 use node_storage::jobs::{BackgroundTask, StepError, next_tick};
 use rustix::fs::{FallocateFlags, fallocate};
 
+/// The file's name in the data directory.
 pub const FILE: &str = "ballast";
 /// Opening both databases writes up to 32 MiB, before compression.
 const LARGEST: u64 = 128 << 20;

@@ -12,6 +12,7 @@ use crate::replacement::Held;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
+/// The background task that watches the node certificate.
 pub struct WatchCertificate {
     tls: Arc<PeerTls>,
     status: Arc<LocalNodeStatus>,
@@ -26,6 +27,7 @@ struct AddressCheck {
 }
 
 impl WatchCertificate {
+    /// Watches the certificate of `tls`, and reports problems to `status`.
     pub fn new(tls: Arc<PeerTls>, node: &NodeConfig, status: Arc<LocalNodeStatus>) -> Self {
         Self {
             tls,

@@ -7,7 +7,6 @@
     test,
     allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
 )]
-#![doc(hidden)]
 
 pub mod admin_socket;
 pub mod attachment;

@@ -22,15 +22,19 @@ use crate::attachment::access::BackendAccess;
 
 /// The validity of a certificate from `init` or a renewal.
 pub const DAYS: u32 = 365;
+/// A node renews its certificate once less than this remains of its lifetime.
 pub const RENEW_WITHIN: Duration = Duration::from_secs(120 * 86_400);
 /// The delays between checks.
 const BACKOFF: ExponentialBackoff = ExponentialBackoff::new(Duration::from_secs(2), Duration::from_hours(6));
 const TIMEOUT: Duration = Duration::from_secs(20);
 const LONGEST_CERTIFICATE: u64 = 16 << 10;
 
+/// Both sides of certificate renewal.
 #[derive(Clone)]
 pub struct Renewal {
+    /// The connections to the other nodes.
     pub access: BackendAccess,
+    /// The `cluster` section, which names the certificate and CA files.
     pub cluster: ClusterConfig,
     /// Agreed time; `None` while the node is starting.
     pub agreed_time: Arc<dyn Fn() -> Option<MillisUtc> + Send + Sync>,
@@ -41,6 +45,7 @@ impl Renewal {
         (self.agreed_time)().map_or_else(raft_time::since_epoch, |time| Duration::from_millis(time.0))
     }
 
+    /// Answers a peer's request. Only a node with the CA key renews, and only for a member.
     pub async fn serve(
         self,
         PeerCall {
@@ -77,6 +82,7 @@ impl Renewal {
         let _ = timeout(TIMEOUT, answer).await;
     }
 
+    /// Renews this node's certificate whenever it is about to expire. Never returns.
     pub async fn keep_own_valid(self, tls: Arc<PeerTls>) {
         let mut delay = BACKOFF.first;
         loop {

@@ -73,7 +73,6 @@ pub fn printable(text: &str) -> String {
 }
 
 /// Like [`printable`] for serialized JSON, whose value stays the same. Serializers escape only C0 controls.
-#[doc(hidden)]
 pub fn printable_json(json: &str) -> String {
     let mut out = String::with_capacity(json.len());
     for c in json.chars() {

@@ -6,7 +6,6 @@
     allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
 )]
 
-#[doc(hidden)]
 pub mod allowance;
 pub mod audit;
 mod automation;
@@ -14,38 +13,30 @@ mod budget;
 mod cipher_time;
 mod classes;
 mod failure;
-#[doc(hidden)]
 pub mod findings;
-#[doc(hidden)]
 pub mod human;
 mod maintenance;
 pub mod names;
 #[cfg(test)]
 mod orchestrator_names;
 mod replication;
-#[doc(hidden)]
 pub mod targets;
 mod url;
 
 pub use automation::{AutomationSettings, Webhook, event_type, selects_event};
 pub use budget::{Billing, Budget, BudgetSettings, Price, UsageFlush};
 pub use cipher_time::CipherTime;
-#[doc(hidden)]
 pub use classes::{ClassDefinition, ClassSettings, CompressionPolicy, CompressionSettings};
 pub use failure::{Failure, chain};
 pub use maintenance::{
     BackgroundSettings, BucketOverrides, MaintenanceSettings, RebalanceSettings, ScrubMode, ScrubSettings,
 };
-#[doc(hidden)]
 pub use node_backend::https;
 pub use replication::{MinSpread, ReplicationSettings, Shortage};
-#[doc(hidden)]
 pub use url::url_origin;
 
 /// The value that removes a gauge's series until it is set again, because the recorder cannot delete one.
-#[doc(hidden)]
 pub const ENDED_GAUGE: f64 = f64::NAN;
 
 /// The owner of buckets that belong to no user.
-#[doc(hidden)]
 pub const OPERATOR: &str = "operator";

@@ -82,7 +82,6 @@ impl BucketOverrides {
 
 /// The pace of background work. The default does not limit it.
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct BackgroundSettings {
     /// The fraction of its time that each worker may work while clients are active.
     pub share: f64,

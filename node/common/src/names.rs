@@ -73,7 +73,6 @@ pub const BACKUP_WRITTEN: &str = "s3o_backup_last_write_timestamp_seconds";
 pub const READY: &str = "s3o_ready";
 pub const QUORUM: &str = "holdfast_raft_quorum";
 pub const STATUS_PROBLEMS: &str = "holdfast_status_problems";
-#[doc(hidden)]
 pub const STATUS_FINDINGS: &str = "holdfast_status_findings";
 pub const SURVIVABLE_FAILURES: &str = "holdfast_survivable_failures";
 pub const DISK_USABLE: &str = "holdfast_disk_usable_bytes";
@@ -114,7 +113,6 @@ pub const USAGE_REQUESTS: &str = "s3o_usage_api_requests";
 pub const USAGE_EGRESS: &str = "s3o_usage_egress_bytes";
 pub const USAGE_INGRESS: &str = "s3o_usage_ingress_bytes";
 pub const BUDGET_USED: &str = "s3o_usage_budget_ratio";
-#[doc(hidden)]
 pub const BUDGET_EXHAUSTION: &str = "holdfast_budget_exhaustion_timestamp_seconds";
 pub const USAGE_REJECTIONS: &str = "s3o_usage_limit_rejections_total";
 pub const LIFECYCLE_DELETED: &str = "s3o_lifecycle_deleted_total";
@@ -127,29 +125,19 @@ pub const NOTIFICATIONS_FAILED: &str = "s3o_notification_failed_total";
 pub const NOTIFICATIONS_DROPPED: &str = "s3o_notification_dropped_total";
 pub const NOTIFICATION_QUEUE: &str = "s3o_notification_queue_depth";
 pub const NOTIFICATION_DURATION: &str = "s3o_notification_duration_seconds";
-#[doc(hidden)]
 pub const EVENTS_SENT: &str = "holdfast_events_sent_total";
-#[doc(hidden)]
 pub const EVENTS_FAILURES: &str = "holdfast_events_failures_total";
-#[doc(hidden)]
 pub const EVENTS_DROPPED: &str = "holdfast_events_dropped_total";
-#[doc(hidden)]
 pub const EVENTS_LAG: &str = "holdfast_events_lag_seconds";
 pub const RATE_LIMIT_REJECTIONS: &str = "s3o_rate_limit_rejections_total";
 pub const TENANT_REJECTIONS: &str = "holdfast_tenant_rejections_total";
 pub const ADMISSION_REJECTIONS: &str = "s3o_admission_rejections_total";
 pub const LOAD_SHED: &str = "s3o_load_shed_total";
-#[doc(hidden)]
 pub const BUCKET_REPLICATION_PENDING: &str = "holdfast_bucket_replication_pending";
-#[doc(hidden)]
 pub const BUCKET_REPLICATION_FAILED: &str = "holdfast_bucket_replication_failed";
-#[doc(hidden)]
 pub const BUCKET_REPLICATION_LAG: &str = "holdfast_bucket_replication_lag_seconds";
-#[doc(hidden)]
 pub const BUCKET_REPLICATION_BLOCKED: &str = "holdfast_bucket_replication_blocked";
-#[doc(hidden)]
 pub const BUCKET_REPLICATION_SENT: &str = "holdfast_bucket_replication_sent_total";
-#[doc(hidden)]
 pub const BUCKET_REPLICATION_BYTES: &str = "holdfast_bucket_replication_sent_bytes_total";
 pub const REBALANCE_MOVED: &str = "s3o_rebalance_objects_moved_total";
 pub const REBALANCE_BYTES: &str = "s3o_rebalance_bytes_moved_total";

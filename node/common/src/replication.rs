@@ -49,7 +49,6 @@ pub enum Shortage {
 
 /// How many machines and zones must hold a replica before a write is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MinSpread {
     /// `replication.min_machines`.
     pub machines: usize,

@@ -11,21 +11,40 @@ use zeroize::Zeroizing;
 
 use crate::{Webhook, url_origin};
 
+/// An external system that receives replicated objects or events.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Target {
+    /// Its name in the settings and in ARNs.
     pub name: String,
+    /// Its protocol and address.
     pub kind: TargetKind,
+    /// The buckets that may use it.
     pub grants: Vec<Grant>,
     /// For connecting, and for each request.
     pub timeout: Duration,
 }
 
+/// The protocol of a target, with its connection settings.
 #[derive(Clone, PartialEq)]
 pub enum TargetKind {
+    /// An S3 endpoint, for bucket replication.
     S3(Box<S3Target>),
+    /// An HTTP endpoint for events.
     Webhook(Box<Webhook>, Access),
-    Nats { broker: Broker, jetstream: bool },
-    Kafka { broker: Broker, sasl: Sasl },
+    /// A NATS subject for events.
+    Nats {
+        /// The servers and the subject.
+        broker: Broker,
+        /// Whether to publish through JetStream.
+        jetstream: bool,
+    },
+    /// A Kafka topic for events.
+    Kafka {
+        /// The brokers and the topic.
+        broker: Broker,
+        /// The mechanism for the login.
+        sasl: Sasl,
+    },
 }
 
 impl fmt::Debug for TargetKind {
@@ -34,21 +53,27 @@ impl fmt::Debug for TargetKind {
     }
 }
 
+/// An S3 endpoint that buckets replicate to.
 #[derive(Clone, PartialEq)]
 pub struct S3Target {
     /// Has no bucket.
     pub options: S3Options,
+    /// The credentials at that endpoint.
     pub key: AccessKey,
     /// The buckets at this endpoint that the settings name, each with its only source. A backend's bucket has none.
     pub reserved: BTreeMap<String, Option<String>>,
 }
 
+/// The connection to a message queue.
 #[derive(Clone, PartialEq)]
 pub struct Broker {
     /// Each is `host:port`.
     pub servers: Vec<String>,
+    /// The Kafka topic or NATS subject.
     pub topic: String,
+    /// Whether connections use TLS.
     pub tls: bool,
+    /// The credentials and trusted certificates.
     pub access: Access,
 }
 
@@ -57,15 +82,20 @@ pub struct Broker {
 pub struct Access {
     /// Replaces the system's CA certificates.
     pub ca_file: Option<PathBuf>,
+    /// The token that Holdfast authenticates with.
     pub token: Option<Zeroizing<String>>,
     /// The user name and password.
     pub login: Option<(String, Zeroizing<String>)>,
 }
 
+/// A SASL mechanism of Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sasl {
+    /// `PLAIN`.
     Plain,
+    /// `SCRAM-SHA-256`.
     ScramSha256,
+    /// `SCRAM-SHA-512`.
     ScramSha512,
 }
 
@@ -76,6 +106,7 @@ pub struct Grant {
     pub bucket: Option<String>,
     /// The bucket's owner.
     pub user: Option<String>,
+    /// The bucket at an S3 target. `None` stands for the source's name.
     pub destination: Option<String>,
 }
 
@@ -84,6 +115,7 @@ impl Grant {
         self.matches(bucket.name.as_str(), bucket.owner.as_str())
     }
 
+    /// Whether the grant covers a bucket of this name and owner.
     pub fn matches(&self, bucket: &str, owner: &str) -> bool {
         let matches_name = |pattern: &str| match pattern.strip_suffix('*') {
             Some(prefix) => bucket.starts_with(prefix),
@@ -101,6 +133,7 @@ impl Grant {
 }
 
 impl Target {
+    /// The value of its `type` key.
     pub fn type_name(&self) -> &'static str {
         match self.kind {
             TargetKind::S3(_) => "s3",
@@ -121,6 +154,7 @@ impl Target {
         }
     }
 
+    /// Whether it is an event target that `bucket` may use.
     pub fn takes_events_of(&self, bucket: &BucketRecord) -> bool {
         !matches!(self.kind, TargetKind::S3(_)) && self.grants.iter().any(|grant| grant.covers(bucket))
     }
@@ -146,11 +180,14 @@ impl Target {
 /// A bucket at an S3 target.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Destination {
+    /// The target's name.
     pub target: String,
+    /// The bucket's name at the target.
     pub bucket: String,
 }
 
 impl Destination {
+    /// The destinations that `source` may replicate to.
     pub fn granted(targets: &[Target], source: &BucketRecord) -> Vec<Self> {
         let at = |target: &Target| {
             Some(Self {

@@ -3,7 +3,6 @@
 use http::Uri;
 
 /// The scheme, host and port of a URL or of `host:port`. Empty if the text is neither.
-#[doc(hidden)]
 pub fn url_origin(text: &str) -> String {
     let url: Uri = text.parse().unwrap_or_default();
     let scheme = url.scheme_str().map(|scheme| format!("{scheme}://"));

@@ -29,7 +29,6 @@ mod load;
 mod parse;
 mod places;
 mod problem;
-#[doc(hidden)]
 pub mod protection;
 mod render;
 mod schema;
@@ -41,12 +40,9 @@ pub mod tls;
 mod values;
 
 pub use load::document::data_dir;
-#[doc(hidden)]
 pub use load::file_edit::FileEdit;
-#[doc(hidden)]
 pub use load::key_limits::access_keys;
 pub use load::revision::{SettingsFile, merge};
-#[doc(hidden)]
 pub use load::three_way::merge_changes;
 pub use load::{Loaded, Loader};
 pub use node_backend::breaker::BreakerSettings;

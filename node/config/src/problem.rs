@@ -73,7 +73,6 @@ impl Problems {
     }
 
     /// With each problem as [`Problem::redacted`] returns it.
-    #[doc(hidden)]
     #[must_use]
     pub fn redacted(mut self) -> Self {
         let redacted = Vec::from_iter(self.iter().map(Problem::redacted));

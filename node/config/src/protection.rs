@@ -14,7 +14,9 @@ use crate::{BackupConfig, ClusterSettings, Config, EncryptionMode, Problem, Prob
 /// Configuration keys, by scope.
 #[derive(Debug)]
 pub struct Protection {
+    /// The keys for each node's file.
     pub node_keys: Json,
+    /// The cluster-wide keys.
     pub cluster_keys: Json,
 }
 

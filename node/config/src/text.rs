@@ -20,17 +20,15 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
     }
 }
 
-#[doc(hidden)]
+/// The size limit of a file that holds a token.
 pub const MAX_TOKEN_FILE_BYTES: u64 = 64 << 10;
 
 /// Reads a file that a person supplies, of at most `limit` bytes, without its byte order mark and carriage returns.
-#[doc(hidden)]
 pub fn read_text(path: impl AsRef<std::path::Path>, limit: u64) -> io::Result<String> {
     decode_text(std::fs::File::open(path)?, limit)
 }
 
 /// Like [`read_text`], for an open file.
-#[doc(hidden)]
 pub fn decode_text(file: impl Read, limit: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
     file.take(limit + 1).read_to_end(&mut bytes)?;

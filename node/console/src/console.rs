@@ -38,6 +38,7 @@ pub struct Console {
 }
 
 impl Console {
+    /// A console that makes admin calls through `administrator`, and reaches objects through `s3`.
     pub fn new(administrator: Administrator, s3: S3Service<Gateway>, config: ConsoleConfig) -> Self {
         Self {
             services: calls::Services::new(administrator),

@@ -15,8 +15,6 @@
 //!
 //! Internal to Holdfast: items are public only for the other crates of the workspace.
 
-#![doc(hidden)]
-
 mod actions;
 mod backend_forms;
 mod bucket_settings;

@@ -37,6 +37,7 @@ const ASSETS: [(&str, &str, &str); 8] = [
 ];
 
 impl Console {
+    /// Handles one request. A failure becomes an error page or a plain-text response.
     pub async fn answer(&self, client: ConsoleClient, request: Request<Incoming>) -> Reply {
         let is_page = request.method() == Method::GET;
         let mut response = Box::pin(self.route(client, request))

@@ -157,19 +157,16 @@ impl ClusterSecret {
     }
 
     /// How many secrets it holds.
-    #[doc(hidden)]
     pub fn generations(&self) -> usize {
         self.read().all.len()
     }
 
     /// How many of them precede the current one.
-    #[doc(hidden)]
     pub fn generation(&self) -> usize {
         self.read().current
     }
 
     /// Takes over the generations of `later`. Returns `false` instead if it does not descend from the current one.
-    #[doc(hidden)]
     pub fn advance_to(&self, later: &Self) -> bool {
         let later = later.read().clone();
         let mut own = self.0.write().unwrap_or_else(PoisonError::into_inner);
@@ -182,7 +179,6 @@ impl ClusterSecret {
     }
 
     /// The accepted generation that made `mac`, alone.
-    #[doc(hidden)]
     pub fn signer(&self, purpose: Purpose, message: &[u8], mac: &[u8]) -> Option<Self> {
         let generations = self.read();
         let mut accepted = generations.accepted(purpose).iter();

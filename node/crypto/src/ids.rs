@@ -90,7 +90,6 @@ pub struct MasterVersion(pub u32);
 
 impl MasterVersion {
     /// Whether a keyring entry with this number is a named key instead of a master key.
-    #[doc(hidden)]
     pub const fn is_named(self) -> bool {
         self.0 >> 31 == 1
     }

@@ -47,6 +47,5 @@ pub use chunk::EncryptionDisabled;
 pub use cluster_secret::{ClusterSecret, MAC_LEN, Purpose, SEALED_OVERHEAD, SealError};
 pub use encryption::Encryption;
 pub use ids::{BlobId, BucketId, ClusterId, DomainId, KeyId, KeyRef, KeyVersion, MasterVersion};
-#[doc(hidden)]
 pub use keystream::Keystream;
 pub use secret::{NoEntropy, SecretKey, WeakKey};

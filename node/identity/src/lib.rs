@@ -3,8 +3,6 @@
 //!
 //! Internal to Holdfast: items are public only for the other crates of the workspace.
 
-#![doc(hidden)]
-
 pub mod expiry;
 pub mod grants;
 pub mod master_keys;

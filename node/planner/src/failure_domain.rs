@@ -1,7 +1,6 @@
 //! Failure domains: the zone and the machine that a backend may be lost with.
 
 /// Where a backend is. Zones and machines are numbered separately, and machines across all zones.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FailureDomain {
     /// The outer level, such as a rack or a provider.

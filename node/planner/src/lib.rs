@@ -19,7 +19,6 @@ mod testing;
 pub use collect::{
     CollectPlan, Held, Horizon, ReleaseStep, Sighting, held_releases, plan_garbage, plan_release,
 };
-#[doc(hidden)]
 pub use failure_domain::FailureDomain;
 pub use health::{Availability, Health};
 pub use placement::{Candidate, Placement, Precedence, RoutingStrategy, fits_coding, place};

@@ -82,7 +82,6 @@ impl Candidate {
     }
 
     /// Whether it holds an extra copy of every blob, instead of ordinary replicas and shards.
-    #[doc(hidden)]
     pub fn is_offsite(&self) -> bool {
         self.domain == FailureDomain::OFFSITE
     }

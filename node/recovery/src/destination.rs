@@ -12,6 +12,7 @@ use raft_types::{ClusterId, NodeName};
 use crate::incarnation::other_members::Others;
 use crate::incarnation::{NewLifeError, open, open_folder};
 
+/// The data directory that a recovery writes to, and the metadata that it replaces.
 #[derive(Default)]
 pub struct Destination {
     /// A copy of the old metadata, unless there is none or it is damaged.
@@ -72,6 +73,7 @@ impl Destination {
         Ok((destination, open_folder(local, &folder).await?))
     }
 
+    /// Fails if the old metadata belongs to another cluster.
     pub fn check_cluster(&self, cluster: ClusterId) -> Result<(), Error> {
         match self.old.as_ref().map(|old| old.state.identity().0) {
             Some(other) if other != cluster => Err(format!("the data directory belongs to cluster {other}, but the backup to {cluster}; use an empty data directory").into()),
@@ -79,6 +81,7 @@ impl Destination {
         }
     }
 
+    /// The nodes that the old metadata lists. The operator has declared those in `dead` lost.
     pub fn members<'a>(&'a self, dead: &'a [NodeName]) -> Members<'a> {
         Members {
             known: &self.members,
@@ -113,6 +116,7 @@ pub async fn replaced_folders(local: &NodeConfig) -> Vec<Fetched> {
 }
 
 impl Members<'_> {
+    /// Fails unless the other nodes, including those that the backup lists, are gone.
     pub async fn check_gone(
         &self,
         store: &Store,

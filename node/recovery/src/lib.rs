@@ -2,8 +2,6 @@
 //!
 //! Internal to Holdfast: items are public only for the other crates of the workspace.
 
-#![doc(hidden)]
-
 pub mod destination;
 pub mod incarnation;
 pub mod rebuild;

@@ -97,7 +97,6 @@ pub trait Lifecycle: Send + Sync + 'static {
 
     /// Like [`admin_of`](Self::admin_of), with the key's role and expiry. The result is also an extension of the request
     /// that [`admin_request`](Self::admin_request) gets.
-    #[doc(hidden)]
     fn caller_of<'a>(&'a self, access_key: &'a str, secret: &'a str) -> BoxFuture<'a, Option<AdminCaller>> {
         let admin = self.admin_of(access_key, secret);
         Box::pin(async move { admin.await.map(AdminCaller::from_released) })
@@ -149,7 +148,6 @@ pub type ConsoleBody = UnsyncBoxBody<Bytes, api_s3::port::Error>;
 
 /// The browser behind a console request, as far as trusted proxies report it.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct ConsoleClient {
     /// Its address.
     pub address: IpAddr,

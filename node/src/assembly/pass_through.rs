@@ -7,7 +7,7 @@ use std::time::Duration;
 use api_s3::port::{Credential, SecretKey};
 use api_s3::s3::body::{BodyConfig, BodyResources};
 use api_s3::s3::proxy::{Provider, ProxyConfig, ProxyService, Users};
-use api_s3::s3::{RequestObserver, S3Service, WebsiteEndpoint};
+use api_s3::s3::{RequestObserver, S3Options, S3Service, WebsiteEndpoint};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt, pending, ready};
 use http::{HeaderName, Request, Response};
@@ -113,13 +113,18 @@ impl Assemble for PassThroughAssembly {
             master: settings.accept_master_credentials.then(|| Arc::new(master)),
             admins: settings.access_admins.clone().unwrap_or_default(),
         };
-        let mut proxy = ProxyConfig::default();
-        proxy.buckets = settings.buckets.clone().map(FromIterator::from_iter);
-        proxy.allows_any_client = settings.allow_any_client;
-        (proxy.domain, proxy.region) = (config.cluster.domain.clone(), config.cluster.region.clone());
-        (proxy.host_id, proxy.max_put) = (config.node.name.to_string(), config.cluster.max_object_size);
-        proxy.options.presigned_v2 = server.presigned_v2;
-        proxy.options.header_v2 = config.node.settings().header_v2;
+        let proxy = ProxyConfig {
+            buckets: settings.buckets.clone().map(FromIterator::from_iter),
+            allows_any_client: settings.allow_any_client,
+            domain: config.cluster.domain.clone(),
+            region: config.cluster.region.clone(),
+            host_id: config.node.name.to_string(),
+            max_put: config.cluster.max_object_size,
+            options: S3Options {
+                presigned_v2: server.presigned_v2,
+                header_v2: config.node.settings().header_v2,
+            },
+        };
         let bodies = BodyResources::new(&BodyConfig {
             idle_timeout: server.read_timeout,
             chunk_memory: sizes.signed_chunks,

@@ -52,9 +52,10 @@ impl Context<'_> {
                 ..Limits::default()
             },
         };
-        let mut options = S3Options::default();
-        options.presigned_v2 = self.local.server.presigned_v2;
-        options.header_v2 = self.local.settings().header_v2;
+        let options = S3Options {
+            presigned_v2: self.local.server.presigned_v2,
+            header_v2: self.local.settings().header_v2,
+        };
         let observer = self.backends.usage().clients.counting(observer);
         S3Service::with_options(
             data.gateway.clone(),

@@ -248,7 +248,6 @@ pub fn read_refusals(content: Bytes) -> Vec<BackendId> {
 
 /// The space of a directory backend, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-#[non_exhaustive]
 pub struct DiskSpace {
     /// Free above the reserve.
     #[prost(uint64, tag = "1")]

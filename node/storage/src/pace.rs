@@ -140,9 +140,11 @@ mod tests {
 
     /// Simulated seconds that four workers take for ten objects each, of 100 ms and 1,000 bytes.
     async fn seconds(share: f64, bytes_per_sec: Option<u64>, are_clients_active: bool) -> f64 {
-        let mut settings = BackgroundSettings::default();
-        settings.share = share;
-        settings.bytes_per_sec = bytes_per_sec;
+        let settings = BackgroundSettings {
+            share,
+            bytes_per_sec,
+            ..BackgroundSettings::default()
+        };
         let pace = Arc::<Pace>::default();
         pace.configure(settings);
         pace.set_clients_active(are_clients_active);

@@ -3,7 +3,6 @@ use raft_types::{BackendId, EpochId, Outcome, SessionId};
 
 /// What applying a command came to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Applied {
     /// The answer to the proposer.
     pub outcome: Outcome,

@@ -18,7 +18,6 @@ const ROW: JobRow<'static> = JobRow::RecoveryHold;
 
 /// A hold that is in force.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RecoveryHold {
     /// The last log index of the recovery. Later changes were made by clients and operators who see the present.
     pub index: u64,

@@ -12,30 +12,20 @@
 //! queued as a row that a job processes in batches.
 
 pub mod apply;
-#[doc(hidden)]
 pub mod census;
-#[doc(hidden)]
 pub mod feed;
-#[doc(hidden)]
 pub mod history;
 pub mod invariants;
-#[doc(hidden)]
 pub mod job_rows;
 pub mod listed;
 #[cfg(any(test, feature = "testing"))]
 pub mod model;
-#[doc(hidden)]
 pub mod named_keys;
-#[doc(hidden)]
 pub mod pair;
-#[doc(hidden)]
 pub mod public_ids;
 pub mod queries;
-#[doc(hidden)]
 pub mod replication;
-#[doc(hidden)]
 pub mod secrets;
-#[doc(hidden)]
 pub mod teams;
 
 mod clock;
@@ -52,7 +42,6 @@ mod transaction;
 pub use apply::{EntryContext, apply_command};
 pub use effect::{Applied, Effect};
 pub use fault::{Fault, Halt};
-#[doc(hidden)]
 pub use hold::RecoveryHold;
 pub use memory::{MemoryCursor, MemoryTables};
 pub use port::{Cursor, ReadTables, StorageFault};

@@ -24,7 +24,6 @@ impl MemoryTables {
     }
 
     /// Tables whose only row is one of `jobs` with this value.
-    #[doc(hidden)]
     pub fn with_job_value(row: JobRow<'_>, value: &[u8]) -> Self {
         let record = JobRecord {
             cursor: Bytes::copy_from_slice(value),

@@ -24,7 +24,6 @@ pub fn settings_file(tables: &impl ReadTables) -> Result<Option<SettingsFile>, F
 }
 
 /// The last accepted file, even if no node has it.
-#[doc(hidden)]
 pub fn last_settings_file(tables: &impl ReadTables) -> Result<Option<SettingsFile>, Fault> {
     rows::get(tables, &SettingsFileKey {})
 }

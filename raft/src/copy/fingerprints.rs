@@ -56,7 +56,6 @@ impl EntryFingerprint {
 }
 
 /// The fingerprints of all entries with commands in a range of one history's log.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct LogFingerprints {
     range: Range<u64>,
@@ -65,7 +64,6 @@ pub struct LogFingerprints {
 }
 
 /// What two logs show where their known ranges overlap. Both fields are unset if they do not.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogComparison {
     /// The last index up to which they are known to be one history.

@@ -51,7 +51,6 @@ impl LogSegment {
     ///
     /// # Errors
     /// An entry is damaged.
-    #[doc(hidden)]
     pub fn fingerprints(&self) -> Result<LogFingerprints, Error> {
         let mut fingerprints = LogFingerprints::ending_at(self.first, self.predecessor);
         for entry in self.entries_from(self.first) {
@@ -77,7 +76,6 @@ impl MetadataHandle {
     ///
     /// # Errors
     /// The log cannot be read.
-    #[doc(hidden)]
     pub fn read_log_into(
         &self,
         segment: &mut LogSegment,
@@ -120,7 +118,6 @@ impl MetadataHandle {
     ///
     /// # Errors
     /// The log cannot be read.
-    #[doc(hidden)]
     pub fn find_entry(
         &self,
         first: u64,
@@ -148,7 +145,6 @@ impl MetadataHandle {
     ///
     /// # Errors
     /// The log cannot be read.
-    #[doc(hidden)]
     pub fn first_difference(&self, segment: &LogSegment) -> Result<Option<u64>, Error> {
         let end = segment.end().min(self.shared().state.applied_index() + 1);
         let log = &self.shared().log;

@@ -40,7 +40,6 @@ impl ReadIndex {
 
 /// Why a read barrier failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum BarrierError {
     /// No leader could confirm its leadership in time.
     #[error("no leader confirmed its leadership within {} ms", waited.as_millis())]

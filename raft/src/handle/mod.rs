@@ -279,21 +279,18 @@ impl MetadataHandle {
     }
 
     /// The time of the majority of clocks, or an estimate while there is none. Neither waits nor reads the store.
-    #[doc(hidden)]
     #[must_use]
     pub fn agreed_time(&self) -> MillisUtc {
         self.shared.clock.agreement().time
     }
 
     /// Cluster time as this node had stored it when it started; 0 on a new node.
-    #[doc(hidden)]
     #[must_use]
     pub fn time_at_start(&self) -> MillisUtc {
         self.shared.time_at_start
     }
 
     /// Whether agreed time is more than an estimate. Also true on a node that is outvoted.
-    #[doc(hidden)]
     #[must_use]
     pub fn clocks_agree(&self) -> bool {
         self.shared.clock.agreement().clocks_agree
@@ -355,7 +352,6 @@ impl MetadataHandle {
     }
 
     /// Lets `token` admit only names that start with `prefix`, through this node.
-    #[doc(hidden)]
     pub fn restrict_to_gateways(&self, token: TokenId, prefix: String) {
         *self.shared().gateway_token.lock() = Some((token, prefix));
     }
@@ -381,7 +377,6 @@ impl MetadataHandle {
     }
 
     /// Like [`effects`](Self::effects) for one effect, so that the others do not wake the subscriber.
-    #[doc(hidden)]
     #[must_use]
     pub fn watch_effect(&self, effect: Effect) -> watch::Receiver<()> {
         self.shared.state.watch_effect(effect)
@@ -396,7 +391,6 @@ impl MetadataHandle {
     /// This node's counts of blobs, and the view that they describe. No deletion may depend on them.
     ///
     /// Blocks. After a crash or a snapshot install it scans all blobs, and returns `None` if `goes_on` or a stop ends that.
-    #[doc(hidden)]
     pub fn census(&self, goes_on: impl Fn() -> bool) -> Result<Option<(Arc<Census>, View)>, Fault> {
         self.shared.state.census(goes_on)
     }

@@ -87,7 +87,6 @@ impl MemberRole {
 
 /// Why the overview is unavailable. The caller may retry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum OverviewError {
     /// No leader is known.
     #[error("no leader is known")]

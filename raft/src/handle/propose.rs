@@ -47,7 +47,6 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// A command that was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Applied {
     /// Index of the entry it was in.
     pub index: u64,
@@ -57,7 +56,6 @@ pub struct Applied {
 
 /// Why a proposal failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ProposeError {
     /// This node is not the leader. The command was not appended and will never be applied.
     #[error("this node is not the leader")]

@@ -29,7 +29,6 @@ pub struct Report {
 
 /// Why a report was not delivered. The caller retries.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ReportError {
     /// No leader is known.
     #[error("no leader is known")]

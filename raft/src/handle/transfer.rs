@@ -22,7 +22,6 @@ const ANSWER_MARGIN: Duration = Duration::from_secs(1);
 
 /// Why a leadership transfer failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum TransferError {
     /// No leader is known.
     #[error("no leader is known")]

@@ -72,7 +72,6 @@ impl Store {
     }
 
     /// Like [`Store::recover`], but stops before the commit.
-    #[doc(hidden)]
     pub fn stage_recovery(self, beginning: &Beginning) -> Result<Rebuilding, Error> {
         let (stage, state) = self.stage_own_state(&mut |_| Ok(()))?;
         self.begin_staged(stage, state, beginning)
@@ -166,7 +165,7 @@ impl Rebuilding {
         apply(&self.state, &mut self.begun.last, self.now, step)
     }
 
-    #[doc(hidden)]
+    /// Applies one step to the staged state, at the next log index.
     pub fn recover(&mut self, step: RecoveryStep) -> Result<Outcome, Error> {
         let last = &mut self.begun.last;
         *last = log_id(term_of(last), last.index() + 1);

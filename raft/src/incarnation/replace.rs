@@ -85,7 +85,6 @@ impl Store {
 
     /// The fingerprints of the applied entries that the log still has. Later entries may never have been committed, and
     /// can differ from the cluster's without a fork. A damaged log gives none, because the state is usable without it.
-    #[doc(hidden)]
     pub fn log_fingerprints(&self) -> LogFingerprints {
         LogFingerprints::of_log(&self.log, self.state.applied_index() + 1).unwrap_or_default()
     }

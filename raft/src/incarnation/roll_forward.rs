@@ -77,7 +77,6 @@ impl RollForward {
     }
 
     /// What is known of the entries that have led to this state.
-    #[doc(hidden)]
     pub fn fingerprints(&self) -> LogFingerprints {
         self.fingerprints.lock().clone()
     }
@@ -86,7 +85,6 @@ impl RollForward {
     ///
     /// # Errors
     /// The segment or the state is damaged.
-    #[doc(hidden)]
     pub fn conflicts_with(&self, segment: &LogSegment) -> Result<bool, Error> {
         if self
             .fingerprints
@@ -128,7 +126,6 @@ impl RollForward {
 
     /// Applies one new entry, and returns its proposals; `None` at the segment's end. The caller checks the
     /// segment with [`conflicts_with`](Self::conflicts_with), once.
-    #[doc(hidden)]
     pub fn apply_next(&self, segment: &LogSegment) -> Result<Option<Vec<Proposal>>, Error> {
         let Some(entry) = self.new_entries(segment, MillisUtc(u64::MAX), 1)?.pop() else {
             return Ok(None);

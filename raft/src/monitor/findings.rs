@@ -23,9 +23,7 @@ pub(crate) const NEEDS_QUORUM: &str = "this needs a healthy majority of the othe
     are lost or damaged, stop this node and run `holdfast recover` on a sound one, or `holdfast restore`";
 
 /// A problem of one node.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Finding {
     /// The node's name.
     pub node: String,
@@ -36,9 +34,7 @@ pub struct Finding {
 }
 
 /// The connection from one member to another.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PeerLink {
     /// The node that connects.
     pub from: String,
@@ -184,7 +180,6 @@ fn link_problem(peers: &Peers, timing: Timing, from: RaftId, to: RaftId) -> Opti
     Some((Code::LinkDown, what))
 }
 
-#[doc(hidden)]
 impl MetadataHandle {
     /// The problems of this node, of the peers that it is in contact with, and of their links.
     #[must_use]

@@ -257,7 +257,6 @@ impl Shared {
     }
 }
 
-#[doc(hidden)]
 impl MetadataHandle {
     /// Reports [`FatalCause::Restart`] if a read has found damage that peers could heal. For a caller that cannot go on.
     pub async fn restart_if_damaged(&self) {

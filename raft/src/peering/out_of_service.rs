@@ -158,7 +158,6 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::open`], except for damage that peers can heal.
-    #[doc(hidden)]
     pub async fn open_or_heal(
         mut options: OpenOptions,
         peering: &mut Peering,
@@ -202,7 +201,6 @@ impl Store {
 }
 
 /// The data directory of a node that alone has committed some entries. The node may be running. Blocks on the disk.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Divergence {
     store: Store,

@@ -6,7 +6,6 @@ use crate::handle::ProposeError;
 
 /// Why a command has no outcome.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ExecuteError {
     /// The command was not applied and never will be. What it names is the caller's.
     #[error("the command was not applied: {0}")]
@@ -27,7 +26,6 @@ pub enum ExecuteError {
 
 /// Why no session was opened.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum OpenSessionError {
     /// Timed out. The session may be open; retrying is safe.
     #[error("timed out opening the session: {0}")]

@@ -9,7 +9,6 @@ use raft_types::keys::{BucketKey, KeyVersionKey, RowKey, Table};
 const CAPACITY: usize = 16_384;
 
 /// A point in the history of this process's state. Later points compare greater.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct StatePosition {
     pub(super) generation: u64,

@@ -97,7 +97,6 @@ impl View {
     }
 
     /// The same view for work that reads many rows once. Its reads do not evict the blocks that requests need.
-    #[doc(hidden)]
     #[must_use]
     pub fn for_scan(&self) -> Self {
         Self {
@@ -114,7 +113,6 @@ impl View {
     }
 
     /// The argument for [`buckets_changed_since`](Self::buckets_changed_since) on a later view.
-    #[doc(hidden)]
     #[must_use]
     pub fn position(&self) -> StatePosition {
         StatePosition {
@@ -124,7 +122,6 @@ impl View {
     }
 
     /// A superset of the buckets whose record or keys differ from an earlier view. `None` if that is unknown.
-    #[doc(hidden)]
     #[must_use]
     pub fn buckets_changed_since(&self, earlier: Option<StatePosition>) -> Option<BTreeSet<BucketId>> {
         let generation = self.shared.pinned.borrow_owner();
@@ -134,7 +131,6 @@ impl View {
 
     /// A superset of the buckets whose record or keys were written after a log index. `None` if that is unknown, or if
     /// a bucket or key may have been deleted since.
-    #[doc(hidden)]
     #[must_use]
     pub fn buckets_upserted_after(&self, index: u64) -> Option<BTreeSet<BucketId>> {
         let generation = self.shared.pinned.borrow_owner();
@@ -209,7 +205,6 @@ impl View {
     ///
     /// # Errors
     /// The state cannot be read.
-    #[doc(hidden)]
     pub fn backends(&self) -> Result<&[(BackendId, BackendRecord)], Fault> {
         if let Some(known) = self.shared.backends.get() {
             return Ok(known.as_slice());
@@ -222,7 +217,6 @@ impl View {
     ///
     /// # Errors
     /// The state cannot be read.
-    #[doc(hidden)]
     pub fn occupancy(&self, backend: BackendId) -> Result<Arc<Occupancy>, Fault> {
         if let Some(known) = self.shared.occupancies.read().get(&backend) {
             return Ok(Arc::clone(known));

@@ -49,13 +49,11 @@ impl RowWatch {
     }
 
     /// The used share of the memory limit, from 0 to 1.
-    #[doc(hidden)]
     pub fn fullness(&self) -> f64 {
         self.0.lock().memory as f64 / memory_limit() as f64
     }
 
     /// Whether [`take`](Self::take) would return keys for this prefix.
-    #[doc(hidden)]
     pub fn is_complete(&self, prefix: &Bytes) -> bool {
         self.0.lock().written.contains_key(prefix)
     }

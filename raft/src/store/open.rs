@@ -166,13 +166,11 @@ impl Store {
     }
 
     /// Sets the longest round trip or log sync with which the node must work. The default and minimum is 250 ms.
-    #[doc(hidden)]
     pub fn set_max_round_trip(&mut self, limit: Duration) {
         self.timing.max_round_trip = limit.max(Timing::default().max_round_trip);
     }
 
     /// Sets how often this node, as the leader, has all nodes compare their states. The default depends on their size.
-    #[doc(hidden)]
     pub fn set_digest_interval(&mut self, interval: Duration) {
         self.timing.digest_interval = Some(interval);
     }

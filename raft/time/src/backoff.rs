@@ -5,11 +5,14 @@ use std::time::Duration;
 /// Delays that double from `first` up to `longest`. If `first` is the longer one, every delay is `longest`.
 #[derive(Clone, Copy, Debug)]
 pub struct ExponentialBackoff {
+    /// The delay before the first retry.
     pub first: Duration,
+    /// The upper bound of every delay.
     pub longest: Duration,
 }
 
 impl ExponentialBackoff {
+    /// Delays from `first` up to `longest`.
     #[must_use]
     pub const fn new(first: Duration, longest: Duration) -> Self {
         Self { first, longest }

@@ -26,14 +26,12 @@ pub struct FakeClock {
 impl FakeClock {
     /// Makes [`SystemClock`](super::SystemClock) show this clock on the calling thread, as the date of a whole cluster.
     /// Signatures, certificates and durations keep the machine's time, which real clients use. Debug builds only.
-    #[doc(hidden)]
     pub fn install(self: &Arc<Self>) {
         INSTALLED.set(Some(Installed::Shared(Arc::clone(self))));
     }
 
     /// Replaces all time on the calling thread, until the next installation: this is the wall clock, and the current
     /// tokio runtime has the monotonic clock. Debug builds only.
-    #[doc(hidden)]
     pub fn install_for_node(self: &Arc<Self>) {
         INSTALLED.set(Some(Installed::Node(Arc::clone(self))));
     }
@@ -44,7 +42,6 @@ impl FakeClock {
     }
 
     /// Stops the clock, and lets `time` pass on it and on [`aging`](super::aging). Every other change is a jump.
-    #[doc(hidden)]
     pub fn advance(&self, time: Duration) {
         let mut fixed = self.fixed.lock();
         *fixed = Some(

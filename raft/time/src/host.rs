@@ -38,12 +38,10 @@ pub trait Simulator {
     /// Observes an access to `file`, and may fail it with an errno.
     fn disk(&self, file: BorrowedFd<'_>, access: Access) -> Result<(), i32>;
     /// Observes one unit of work.
-    #[doc(hidden)]
     fn count(&self, _cost: Cost) {}
 }
 
 /// A unit of work that has no metric.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cost {
     /// A read of one row from RocksDB.
@@ -99,7 +97,6 @@ pub fn simulator() -> Option<&'static dyn Simulator> {
 }
 
 /// Reports work to the simulator. Compiles to nothing in a release build.
-#[doc(hidden)]
 #[inline]
 pub fn count(cost: Cost) {
     if let Some(simulator) = simulator() {

@@ -3,7 +3,6 @@
 //! `clippy.toml` forbids other reads of the machine's clocks, so that a test can replace them with a [`FakeClock`].
 //! tokio's clock stays allowed, because the node's runtime can pause it.
 
-#![doc(hidden)]
 #![allow(clippy::disallowed_methods, reason = "this crate wraps those methods")]
 
 mod backoff;
@@ -26,7 +25,6 @@ pub trait Clock: Send + Sync + 'static {
     fn now(&self) -> MillisUtc;
 
     /// Whether all nodes read this same clock, as in a test. Comparing it with theirs would take its jumps for skew.
-    #[doc(hidden)]
     fn is_shared(&self) -> bool {
         false
     }

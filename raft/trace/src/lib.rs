@@ -4,11 +4,8 @@
 //! child only inside one. Work that is not sampled therefore allocates nothing. `node_server::telemetry` exports the
 //! spans.
 
-#[doc(hidden)]
 pub mod requester;
-#[doc(hidden)]
 pub mod shares;
-#[doc(hidden)]
 pub mod timings;
 
 use std::collections::HashMap;

@@ -18,8 +18,11 @@ tokio::task_local! {
 /// The resource that a refused request lacked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exhausted {
+    /// A connection to the S3 listener.
     Connections,
+    /// A slot for a concurrent request.
     RequestSlots,
+    /// Memory to buffer a signed chunk until it is verified.
     SignedChunks,
 }
 
@@ -66,14 +69,17 @@ impl Requester {
         }))))
     }
 
+    /// The requester of the running task, or the default outside a scope.
     pub fn current() -> Self {
         CURRENT.try_with(Self::clone).unwrap_or_default()
     }
 
+    /// Makes this the current requester while `work` is polled.
     pub fn scope<F: Future>(self, work: F) -> TaskLocalFuture<Self, F> {
         CURRENT.scope(self, work)
     }
 
+    /// Makes this the current requester while `step` runs.
     pub fn sync_scope<T>(self, step: impl FnOnce() -> T) -> T {
         CURRENT.sync_scope(self, step)
     }
@@ -85,6 +91,7 @@ impl Requester {
         }
     }
 
+    /// How long the request has waited for admission.
     pub fn admission_wait(&self) -> Duration {
         self.with(|state| state.admission_wait)
     }
@@ -99,6 +106,7 @@ impl Requester {
         self.with(|state| state.user = Some(user));
     }
 
+    /// The user that is charged, if it is known.
     pub fn user(&self) -> Option<Arc<str>> {
         self.with(|state| state.user.clone())
     }
@@ -129,6 +137,7 @@ impl Requester {
         self.with(|state| state.refusal = Some(resource));
     }
 
+    /// The resource that the request was refused, if any.
     pub fn refusal(&self) -> Option<Exhausted> {
         self.with(|state| state.refusal)
     }

@@ -25,6 +25,7 @@ pub struct Permit {
 }
 
 impl Shares {
+    /// A resource of `units` units, none of them taken.
     pub fn new(units: u64) -> Self {
         Self::with_total(units, units)
     }

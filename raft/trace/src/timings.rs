@@ -16,15 +16,23 @@ tokio::task_local! {
 /// What a request can wait for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
+    /// A command or a read barrier.
     Raft,
+    /// The memory budget.
     Memory,
+    /// The client, which sends or receives a body.
     Client,
+    /// A request to the backend of this name.
     Backend(String),
     /// This node's queue for a backend.
     Queue(String),
+    /// A request slot.
     Admission,
+    /// A backend with free capacity for the write.
     Space,
+    /// A bucket key.
     Keys,
+    /// A query of the local metadata.
     Metadata,
     /// The union of all waits.
     Any,
@@ -35,8 +43,11 @@ pub enum Cause {
 pub struct Spent {
     /// Overlapping waits count once.
     pub time: Duration,
+    /// The number of calls.
     pub calls: u64,
+    /// The number of failed calls.
     pub errors: u64,
+    /// The bytes that the calls transferred.
     pub bytes: u64,
     /// Timers that are running now.
     running: u32,
@@ -59,6 +70,7 @@ type Ledger = Arc<Mutex<BTreeMap<Cause, Spent>>>;
 pub struct Timings(Option<Ledger>);
 
 impl Timings {
+    /// Timings that record waits, unlike the default.
     pub fn recording() -> Self {
         Self(Some(Arc::default()))
     }
@@ -68,10 +80,12 @@ impl Timings {
         CURRENT.try_with(Self::clone).unwrap_or_default()
     }
 
+    /// Makes these the current timings while `work` is polled.
     pub fn scope<F: Future>(self, work: F) -> TaskLocalFuture<Self, F> {
         CURRENT.scope(self, work)
     }
 
+    /// Makes these the current timings while `step` runs.
     pub fn sync_scope<T>(self, step: impl FnOnce() -> T) -> T {
         CURRENT.sync_scope(self, step)
     }
@@ -123,16 +137,19 @@ pub fn wait_for(cause: Cause) -> Timer {
 pub struct Timer(Option<Arc<Call>>);
 
 impl Timer {
+    /// Whether the request's timings are recorded.
     pub fn is_recording(&self) -> bool {
         self.0.is_some()
     }
 
+    /// Resumes or pauses the timer.
     pub fn set_running(&self, is_running: bool) {
         if let Some(call) = &self.0 {
             call.set_running(is_running);
         }
     }
 
+    /// Updates the totals of the timer's cause, if they are recorded.
     pub fn count(&self, add: impl FnOnce(&mut Spent)) {
         if let Some(call) = &self.0 {
             add(call.ledger.lock().entry(call.cause.clone()).or_default());

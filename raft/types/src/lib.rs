@@ -15,33 +15,22 @@ pub mod address;
 pub mod checksum;
 pub mod codec;
 pub mod commands;
-#[doc(hidden)]
 pub mod document;
 pub mod feature_level;
-#[doc(hidden)]
 pub mod feed;
-#[doc(hidden)]
 pub mod history;
 pub mod ids;
 pub mod keys;
 pub mod limits;
 pub mod names;
-#[doc(hidden)]
 pub mod pair;
 pub mod records;
-#[doc(hidden)]
 pub mod replication;
-#[doc(hidden)]
 pub mod reserved;
-#[doc(hidden)]
 pub mod rfc2047;
-#[doc(hidden)]
 pub mod rules;
-#[doc(hidden)]
 pub mod status_code;
-#[doc(hidden)]
 pub mod teams;
-#[doc(hidden)]
 pub mod website;
 
 mod digest;
@@ -54,9 +43,7 @@ mod token;
 
 pub use address::{AttemptAddress, BlobAttempt, PhysicalKey};
 pub use codec::{DecodeError, Record};
-#[doc(hidden)]
 pub use commands::named_key;
-#[doc(hidden)]
 pub use commands::secrets;
 pub use commands::{Command, Envelope, Numbered, Proposal};
 pub use digest::Digest;

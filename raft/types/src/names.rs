@@ -120,7 +120,6 @@ text_name! {
 
 text_name! {
     /// Name of a key for SSE-KMS.
-    #[doc(hidden)]
     KeyName, "key name", check_key
 }
 

@@ -8,7 +8,6 @@ use super::{Admin, AdminRole};
 
 /// How a caller was authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum CredentialKind {
     /// Access to the node's admin socket.
     LocalSocket,
@@ -92,7 +91,6 @@ impl AdminCaller {
     }
 
     /// The name in its certificate, without the role.
-    #[doc(hidden)]
     #[must_use]
     pub fn certificate_name(&self) -> Option<&str> {
         match (&self.name, self.credential) {

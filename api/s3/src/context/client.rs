@@ -7,7 +7,6 @@ use http::{Extensions, HeaderMap, HeaderValue};
 
 /// The sender of a request.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Client {
     /// The `Referer` header.
     pub referer: Option<HeaderValue>,
@@ -23,7 +22,6 @@ pub struct Client {
 
 /// The TLS version of a connection. The listener adds it to a request's extensions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum TlsVersion {
     /// TLS 1.2.
     V1_2,
@@ -33,7 +31,6 @@ pub enum TlsVersion {
 
 /// Where a request carries its proof of identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum AuthType {
     /// In a header: a signed request or a console session.
     Header,

@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex};
 use raft_types::named_key::DEFAULT_KEY;
 
 /// A named key and an encryption context.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KmsEncryption {
     /// As the client spells it. `None` stands for the default key.
@@ -37,7 +36,6 @@ pub(crate) fn key_name(id: &str) -> &str {
 
 /// Tells the front end which key a write has used, because the released result types have no field for that. Clones
 /// share the value, and the default discards it.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default)]
 pub struct KmsReport(Option<Arc<Mutex<Option<KmsEncryption>>>>);
 

@@ -34,18 +34,15 @@ impl PublicAccessBlock {
 
     /// Ends the stored document of a block that only an admin may weaken. Earlier releases skip it, and a client's
     /// document is stored without it.
-    #[doc(hidden)]
     pub const BY_ADMIN: &'static str = "<!-- set by an admin -->";
 
     /// Whether only an admin may weaken the block in this stored document.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_by_admin(stored: &str) -> bool {
         stored.ends_with(Self::BY_ADMIN)
     }
 
     /// Whether it blocks at least what `other` does.
-    #[doc(hidden)]
     #[must_use]
     pub fn includes(self, other: Self) -> bool {
         self.block_public_acls >= other.block_public_acls

@@ -52,7 +52,6 @@ macro_rules! keys {
     ($($key:ident $name:literal $scope:ident $domain:expr;)+) => {
         /// A condition key of a bucket policy.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum ConditionKey {
             $(#[doc = concat!("`", $name, "`")] $key,)+
         }

@@ -51,7 +51,7 @@ fn matches(pattern: &str, text: &str) -> bool {
 }
 
 impl Cors {
-    #[doc(hidden)]
+    /// Parses and validates a `CORSConfiguration` document.
     pub fn parse(text: &str) -> Result<Self, Invalid> {
         let mut cors: Self = xml::parse(text, "CORSConfiguration")?;
         for rule in &cors.rules {
@@ -91,7 +91,7 @@ impl Cors {
         Ok(cors)
     }
 
-    #[doc(hidden)]
+    /// The rules as XML.
     pub fn document(&self) -> String {
         xml::write("CORSConfiguration", self)
     }

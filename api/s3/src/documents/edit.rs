@@ -4,11 +4,13 @@ use super::{Invalid, invalid};
 use crate::code::ErrorCode;
 
 /// A change to a list of rules. Positions start at 0.
-#[doc(hidden)]
 #[derive(Debug)]
 pub enum RuleEdit<T> {
+    /// Adds a rule.
     Add(T),
+    /// Replaces the rule at a position.
     Replace(usize, T),
+    /// Removes the rule at a position.
     Remove(usize),
 }
 

@@ -151,7 +151,7 @@ fn after(start: u64, days: u32, day: u64) -> u64 {
 }
 
 impl Lifecycle {
-    #[doc(hidden)]
+    /// Parses and validates a `LifecycleConfiguration` document.
     pub fn parse(text: &str) -> Result<Self, Invalid> {
         let mut lifecycle: Self = xml::parse(text, "LifecycleConfiguration")?;
         if lifecycle.rules.len() > MAX_RULES {
@@ -178,7 +178,7 @@ impl Lifecycle {
         Ok(lifecycle)
     }
 
-    #[doc(hidden)]
+    /// The rules as XML.
     pub fn document(&self) -> String {
         xml::write("LifecycleConfiguration", self)
     }

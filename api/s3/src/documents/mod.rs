@@ -13,12 +13,10 @@ mod encryption;
 mod facts;
 mod lifecycle;
 mod lock;
-#[doc(hidden)]
 pub mod notification;
 mod pattern;
 mod permission;
 mod policy;
-#[doc(hidden)]
 pub mod replication;
 #[cfg(test)]
 mod rule_tests;
@@ -26,7 +24,6 @@ mod rule_text;
 mod tagging;
 #[cfg(test)]
 mod tests;
-#[doc(hidden)]
 pub mod website;
 mod xml;
 
@@ -51,7 +48,6 @@ pub use permission::{Audience, Permission};
 pub use policy::{
     ClientStatements, Effect, MAX_SESSION_POLICY_BYTES, Policy, PolicyChange, ServiceAction, SessionPolicy,
 };
-#[doc(hidden)]
 pub use policy::{KeyPattern, StatementOutline};
 pub(crate) use tagging::bucket_tags;
 pub use tagging::{
@@ -100,7 +96,6 @@ pub const MAX_LIFECYCLE_BYTES: u64 = 192 << 10;
 
 /// The documents of one bucket. The default has none.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct BucketDocuments {
     /// As they are stored.
     pub stored: Vec<BucketDocument>,
@@ -158,7 +153,6 @@ impl BucketDocuments {
     }
 
     /// The named key of writes that ask for no encryption.
-    #[doc(hidden)]
     pub fn default_kms(&self) -> Option<KmsEncryption> {
         self.encryption.default_kms()
     }

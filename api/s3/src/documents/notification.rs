@@ -20,19 +20,24 @@ const MC_DEFAULT_EVENTS: [&str; 3] = ["s3:ObjectCreated:*", "s3:ObjectRemoved:*"
 /// The notification configuration of a bucket.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NotificationRules {
+    /// The queue and topic configurations.
     pub rules: Vec<NotificationRule>,
 }
 
 /// A queue or topic configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NotificationRule {
+    /// The configuration's `Id`.
     pub id: String,
+    /// The ARN of the target.
     pub arn: String,
     /// Affects only the XML.
     pub is_topic: bool,
     /// Patterns for [`EventName::is_selected_by`].
     pub events: Vec<String>,
+    /// The required start of the key; empty for any.
     pub prefix: String,
+    /// The required end of the key; empty for any.
     pub suffix: String,
     /// Whether messages have MinIO's `EventName` and `Key`. The gateway sets this, and clients never see it.
     pub sends_minio_fields: bool,
@@ -88,6 +93,7 @@ impl NotificationRules {
         Ok(edited)
     }
 
+    /// The rules as XML.
     pub fn to_xml(&self) -> String {
         elements::write(&self.rules)
     }
@@ -125,12 +131,14 @@ impl NotificationRule {
         }
     }
 
+    /// Whether the rule selects this event for this key.
     pub fn matches(&self, event: EventName, key: &str) -> bool {
         key.starts_with(&self.prefix)
             && key.ends_with(&self.suffix)
             && self.events.iter().any(|pattern| event.is_selected_by(pattern))
     }
 
+    /// Whether the ARN has MinIO's form.
     pub fn has_minio_arn(&self) -> bool {
         self.arn.starts_with("arn:minio:")
     }

@@ -17,7 +17,6 @@ macro_rules! permissions {
     ($($name:ident $audience:ident [$($action:ident),*] $bucket:tt $object:tt;)+) => {
         /// An action of a bucket policy, without `s3:`.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Permission {
             $(#[doc = concat!("`s3:", stringify!($name), "`")] $name,)+
             /// `holdfast:ReadHistory`, which a read of a bucket's past needs besides its usual permission.
@@ -123,7 +122,6 @@ permissions! {
 
 impl Permission {
     /// [`ALL`](Self::ALL), and Holdfast's own permissions.
-    #[doc(hidden)]
     pub fn with_extensions() -> impl Iterator<Item = Self> {
         Self::ALL.iter().copied().chain([Self::ReadHistory])
     }

@@ -50,8 +50,11 @@ pub struct ReplicationRule {
 /// What rules can test of a version.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Candidate<'a> {
+    /// The object's key.
     pub key: &'a str,
+    /// The version's tags.
     pub tags: &'a [MetadataPair],
+    /// Whether the version is a delete marker.
     pub is_delete_marker: bool,
     /// Whether it is older than the rules.
     pub is_existing: bool,
@@ -81,6 +84,7 @@ impl ReplicationRules {
         Ok(parsed)
     }
 
+    /// The rules as XML.
     pub fn to_xml(&self) -> String {
         xml::write(ROOT, self)
     }
@@ -120,6 +124,7 @@ impl ReplicationRules {
         self.rules.first().map_or("", ReplicationRule::bucket)
     }
 
+    /// All rules, enabled or not.
     pub fn rules(&self) -> &[ReplicationRule] {
         &self.rules
     }
@@ -136,14 +141,17 @@ impl ReplicationRules {
 }
 
 impl ReplicationRule {
+    /// The rule's `ID`.
     pub fn id(&self) -> &str {
         &self.id
     }
 
+    /// Whether its `Status` is `Enabled`.
     pub fn is_enabled(&self) -> bool {
         self.status == Status::Enabled
     }
 
+    /// The prefix of the keys that it applies to; empty for all.
     pub fn prefix(&self) -> &str {
         let prefix = self.conditions().map_or(&self.prefix, |filter| &filter.prefix);
         prefix.as_deref().unwrap_or_default()
@@ -160,6 +168,7 @@ impl ReplicationRule {
         Some(&encryption.key)
     }
 
+    /// Whether it replicates objects that are encrypted with SSE-KMS.
     pub fn sends_sse_kms(&self) -> bool {
         self.criteria().sse_kms_encrypted_objects == ON
     }

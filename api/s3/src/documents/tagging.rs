@@ -56,7 +56,6 @@ pub fn parse_tag_header(value: &str) -> Result<Vec<MetadataPair>, Invalid> {
 }
 
 /// Validates and sorts the tags of an object.
-#[doc(hidden)]
 pub fn checked_object_tags(tags: Vec<MetadataPair>) -> Result<Vec<MetadataPair>, Invalid> {
     checked(tags.into_iter().map(|tag| (tag.name, tag.value)), MAX_OBJECT_TAGS)
 }

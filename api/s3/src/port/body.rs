@@ -24,7 +24,6 @@ pub trait VerifiedBody: Send + 'static {
     fn compute_checksum(&mut self, algorithm: ChecksumAlgorithm);
 
     /// Sets whether pieces may queue up for hashing, which is faster but takes more memory. They may by default.
-    #[doc(hidden)]
     fn allow_read_ahead(&mut self, _is_allowed: bool) {}
 
     /// The next piece, `None` at the end. Never an empty piece; cancel-safe.

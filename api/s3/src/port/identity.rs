@@ -136,7 +136,6 @@ impl Caller {
     }
 
     /// Whether its request has reached a node that serves the IAM API.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_at_iam_node(&self) -> bool {
         self.is_at_iam_node
@@ -144,7 +143,6 @@ impl Caller {
 
     /// IAM tools hold an admin's key, and expect the role in AssumeRole to narrow it. Holdfast ignores that role, so
     /// such a session gets an admin's rights only through a session policy.
-    #[doc(hidden)]
     #[must_use]
     pub fn lacks_admin_rights(&self) -> bool {
         self.session.as_ref().is_some_and(|session| {
@@ -161,7 +159,6 @@ impl Caller {
     }
 
     /// The same request with the rights of its session's parent. `None` if no session policy narrows those.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_session_policy(&self) -> Option<Self> {
         let session = self.session.as_ref().filter(|session| session.policy.is_some())?;

@@ -18,7 +18,6 @@ const LONGEST_ID: usize = 140;
 
 /// A call of the gateway with the arguments that conditions can test.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub enum Intent<'a> {
     /// Reads the content or an attribute of a version.
     Read(Option<&'a VersionId>),
@@ -66,7 +65,6 @@ impl OperationFacts {
 
 impl RequestContext {
     /// Replaces the source of a copy, and keeps the other facts.
-    #[doc(hidden)]
     pub fn set_copy_source(&mut self, source: &CopySource) {
         self.operation.set_source(Some(source));
     }

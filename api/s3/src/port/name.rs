@@ -69,7 +69,6 @@ impl BucketName {
     ///
     /// # Errors
     /// [`InvalidName::Bucket`].
-    #[doc(hidden)]
     pub fn or_alias(name: &str) -> Result<Self, InvalidName> {
         let Some((bucket, point)) = split_alias(name) else {
             return Self::new(name);
@@ -84,7 +83,6 @@ impl BucketName {
     }
 
     /// The `BUCKET` and `POINT` of an [alias](Self::or_alias).
-    #[doc(hidden)]
     #[must_use]
     pub fn alias(&self) -> Option<(&str, &str)> {
         split_alias(&self.0)

@@ -31,21 +31,18 @@ pub struct ObjectMetadata {
 
 impl ObjectMetadata {
     /// The value of a name from `raft_types::reserved`.
-    #[doc(hidden)]
     pub fn reserved(&self, name: &str) -> Option<&str> {
         let (_, value) = self.user.iter().find(|(known, _)| known == name)?;
         Some(value)
     }
 
     /// Sets or removes the value of a name from `raft_types::reserved`.
-    #[doc(hidden)]
     pub fn set_reserved(&mut self, name: &str, value: Option<String>) {
         self.user.retain(|(known, _)| known != name);
         self.user.extend(value.map(|value| (name.to_owned(), value)));
     }
 
     /// The object's SSE-KMS parameters.
-    #[doc(hidden)]
     pub fn kms(&self) -> Option<KmsEncryption> {
         let name = self.reserved(KMS_KEY)?;
         Some(KmsEncryption {
@@ -55,7 +52,6 @@ impl ObjectMetadata {
     }
 
     /// Sets or removes the SSE-KMS parameters. The id's spelling is kept, because clients compare it with their own.
-    #[doc(hidden)]
     pub fn set_kms(&mut self, kms: Option<&KmsEncryption>) {
         let name = kms.map(KmsEncryption::key_name);
         let id = kms.and_then(|kms| kms.key_id.as_deref());

@@ -5,7 +5,6 @@ macro_rules! operations {
     (released { $($name:ident,)+ } added { $($added:ident like $like:ident,)* }) => {
         /// An S3 operation, under the name that AWS gives it.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-        #[non_exhaustive]
         pub enum Operation {
             $(#[doc = concat!("`", stringify!($name), "`")] $name,)+
             $(#[doc = concat!("`", stringify!($added), "`")] $added,)*

@@ -12,7 +12,6 @@ pub const SESSION_KEY_PREFIX: &str = "ASIA";
 
 /// Temporary credentials whose parent was active when their token was opened.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Session {
     /// The temporary key, and the user that it acts as.
     pub credential: Arc<Credential>,
@@ -27,7 +26,6 @@ pub struct Session {
     /// Narrows the rights of the parent.
     pub policy: Option<SessionPolicy>,
     /// Whether a node that serves the IAM API has issued it.
-    #[doc(hidden)]
     pub is_from_iam_node: bool,
     pub(super) grant_ids: Vec<Arc<str>>,
 }

@@ -29,7 +29,6 @@ pub struct S3Config {
 
 /// Optional behavior of an [`S3Service`](super::S3Service). Start from the default and set fields.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct S3Options {
     /// Whether URLs presigned with Signature Version 2 are served.
     pub presigned_v2: bool,

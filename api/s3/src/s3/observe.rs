@@ -31,7 +31,6 @@ pub trait RequestObserver: Send + Sync + 'static {
     }
 
     /// Called when a request begins and when its user is known. If the result records its waits, also in between.
-    #[doc(hidden)]
     fn progressed(&self, _record: &RequestRecord, _details: &RequestDetails) -> Timings {
         Timings::default()
     }
@@ -39,7 +38,6 @@ pub trait RequestObserver: Send + Sync + 'static {
 
 /// What the access log needs beyond a [`RequestRecord`]. The texts come from the client.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct RequestDetails {
     /// The client's address, if the listener put an `IpAddr` into the request's extensions.
     pub client: Option<IpAddr>,

@@ -10,7 +10,6 @@ use super::observe::{RequestObserver, Watch};
 use crate::port::{BucketName, Caller, Error, ObjectKey, RequestInfo, current};
 
 /// A call in progress. It is reported when dropped: as aborted, unless it has finished.
-#[doc(hidden)]
 pub struct ObservedCall(Box<Watch>);
 
 impl ObservedCall {

@@ -131,7 +131,6 @@ impl<G: ObjectGateway> S3Service<G> {
     }
 
     /// Also serves STS on `POST /`. Only the first call has an effect.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_sts(self, tokens: Arc<dyn TokenService>) -> Self {
         self.inner.sts.get_or_init(|| tokens);
@@ -139,7 +138,6 @@ impl<G: ObjectGateway> S3Service<G> {
     }
 
     /// Also serves the IAM API, beside STS. Only the first call has an effect.
-    #[doc(hidden)]
     pub fn serve_iam(&self, iam: Arc<dyn IamService>) {
         self.inner.iam.get_or_init(|| iam);
     }

@@ -30,7 +30,6 @@ use crate::port::{
 const UNSAFE_IN_URL: &AsciiSet = &CONTROLS.add(b' ').add(b'\\');
 
 /// The extension of requests that arrive on the website listener.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct WebsiteEndpoint {
     /// Its subdomains name buckets.

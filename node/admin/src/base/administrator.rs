@@ -24,6 +24,7 @@ pub struct Administrator {
     pub(crate) halted: Arc<parking_lot::Mutex<Option<Halted>>>,
     /// Queues this node's changes of entities, which would all conflict with each other.
     pub(crate) entity_changes: Arc<tokio::sync::Mutex<()>>,
+    /// The watches of requests on this node.
     pub watchers: Arc<Watchers>,
     /// Updated by the startup steps.
     pub startup_revocations: Arc<parking_lot::Mutex<StartupRevocations>>,

@@ -47,20 +47,35 @@ pub struct CatalogSync {
 /// The parts of a started node that admin requests use.
 #[derive(Debug)]
 pub struct AdminService {
+    /// The replicated metadata.
     pub metadata: Metadata,
+    /// The cluster's id and incarnation.
     pub identity: Identity,
+    /// The credentials and peer connections that reach the backends.
     pub access: node_cluster::attachment::access::BackendAccess,
+    /// This node's configuration, as it was last loaded.
     pub config: node_cluster::settings::managed::LoadedConfig,
+    /// Counts the blobs by placement.
     pub census: CensusReader,
+    /// The last synchronization of the catalog with the paired site.
     pub last_catalog_sync: parking_lot::Mutex<Option<CatalogSync>>,
+    /// Reads and changes the cluster settings.
     pub agreement: Arc<Agreement>,
+    /// The bucket keys.
     pub keys: Arc<BucketKeys>,
+    /// The backends that this node has attached.
     pub backends: Arc<Backends>,
+    /// This node's problems.
     pub local_status: Arc<LocalNodeStatus>,
+    /// Takes backups of the metadata.
     pub backup: Backup,
+    /// Reads blobs from the backends.
     pub reader: Arc<BlobReader>,
+    /// Performs S3 operations.
     pub gateway: node_storage::objects::Gateway,
+    /// The configured identity providers.
     pub oidc: Arc<node_identity::oidc::Providers>,
+    /// Opens the sources and destinations of transfers.
     pub stores: Arc<dyn node_storage::objects::Stores>,
     /// `None` unless the configuration file comes from s3-orchestrator.
     pub legacy_objects: Option<LegacyObjects>,
@@ -201,6 +216,7 @@ pub(crate) fn invalid(why: impl ToString) -> Error {
 pub struct Seen(pub Option<raft_types::Digest>);
 
 impl Seen {
+    /// The error for a change that was based on an outdated page.
     pub const STALE: &str =
         "This was changed after you opened the page, so nothing was saved. Reload the page and try again.";
 
@@ -208,6 +224,7 @@ impl Seen {
         request.extensions().get().copied().unwrap_or_default()
     }
 
+    /// Fails if the caller has seen another revision than that of `current`.
     pub fn check(self, current: impl AsRef<[u8]>) -> Result<(), Error> {
         match self.0 {
             Some(seen) if seen != queries::revision_of(current) => {

@@ -97,6 +97,7 @@ pub struct AdminServers {
 }
 
 impl AdminServers {
+    /// No listener is started yet.
     pub fn new(administrator: Administrator) -> Self {
         Self {
             administrator,

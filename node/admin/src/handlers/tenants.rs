@@ -121,8 +121,10 @@ impl Tenants for Administrator {
             ))
             .into());
         }
-        let mut row = FormerNameRecord::default();
-        row.is_released = true;
+        let row = FormerNameRecord {
+            is_released: true,
+            ..FormerNameRecord::default()
+        };
         names::record(&service.metadata, NameKind::User, name.as_str(), row)
             .await
             .map_err(name_refused)?;

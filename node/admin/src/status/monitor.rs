@@ -23,6 +23,7 @@ const CLUSTER_INTERVAL: Duration = Duration::from_secs(15);
 const RENEWAL_GRACE: u64 = 86_400;
 
 impl Administrator {
+    /// Starts the tasks that monitor this node and the cluster.
     pub fn monitor(self, tls: Option<Arc<PeerTls>>, tasks: &mut BackgroundTasks) {
         metrics::gauge!(names::CONFIG_DRIFT).set(0.0);
         tasks.spawn(MonitorNode {

@@ -174,7 +174,6 @@ impl Circuit {
     }
 
     /// Whether the backend has denied a request since the last call.
-    #[doc(hidden)]
     pub fn take_denial(&self) -> bool {
         std::mem::take(&mut self.observed.lock().was_denied)
     }
@@ -207,19 +206,16 @@ impl Circuit {
     }
 
     /// When a request last succeeded, or else when the circuit was created. Also kept while the breaker is disabled.
-    #[doc(hidden)]
     pub fn succeeded_at(&self) -> Instant {
         *self.succeeded_at.lock()
     }
 
     /// Whether a request has failed since the last success. Never set while the breaker is disabled.
-    #[doc(hidden)]
     pub fn has_failed(&self) -> bool {
         self.observed.lock().failures.count > 0
     }
 
     /// Opens the circuit after a failed check that ran outside [`probe_if_due`](Self::probe_if_due).
-    #[doc(hidden)]
     pub fn trip(&self) {
         self.observe(|observed| {
             if observed.outage.is_none() {

@@ -15,7 +15,6 @@ pub use serve::batches_served;
 pub(super) use serve::serve;
 
 /// The longest put or get in a batch.
-#[doc(hidden)]
 pub const MAX_BATCHED_BYTES: u64 = 8 << 10;
 
 /// Limits a batch to 512 KiB of data.
@@ -30,7 +29,6 @@ tokio::task_local! {
 
 /// If `is_enabled`, the small calls of `work` to other nodes' disks travel in batches. A call can wait in a queue for
 /// that, so this suits only background work.
-#[doc(hidden)]
 pub fn with_batching<F: Future>(is_enabled: bool, work: F) -> impl Future<Output = F::Output> {
     BATCHING.scope(is_enabled, work)
 }

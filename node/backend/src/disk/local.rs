@@ -27,7 +27,6 @@ use crate::space::Reserve;
 const START_WAIT: Duration = Duration::from_millis(500);
 
 /// Reads always pass. Writes and deletes need a handle through which the expected identity was read.
-#[doc(hidden)]
 pub struct LocalDisk {
     name: Arc<BackendName>,
     reserve: Reserve,
@@ -41,7 +40,6 @@ pub struct LocalDisk {
 }
 
 /// A change of directory that holds back writes until it is [accepted](LocalDisk::accept).
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DirectoryChange(u64);
 

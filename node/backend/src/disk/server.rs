@@ -51,7 +51,6 @@ impl DiskServer {
     }
 
     /// Whether these disks pack small replicas.
-    #[doc(hidden)]
     pub fn packing(&self) -> &Packing {
         &self.packing
     }
@@ -67,7 +66,6 @@ impl DiskServer {
     }
 
     /// The directory of that name, which is added at `path` if it is new. Only one that `is_served` to peers packs replicas.
-    #[doc(hidden)]
     pub fn register(&self, name: &BackendName, path: &Path, is_served: bool) -> Arc<LocalDisk> {
         let mut disks = self.disks.lock();
         let disk = disks.entry(name.clone()).or_insert_with(|| {
@@ -85,19 +83,16 @@ impl DiskServer {
     }
 
     /// A registered directory.
-    #[doc(hidden)]
     pub fn get(&self, name: &BackendName) -> Option<Arc<LocalDisk>> {
         self.disks.lock().get(name).map(|disk| Arc::clone(&disk.local))
     }
 
     /// The names of the registered directories.
-    #[doc(hidden)]
     pub fn names(&self) -> Vec<BackendName> {
         self.disks.lock().keys().cloned().collect()
     }
 
     /// Releases a directory after its last running request, even if adapters still refer to it.
-    #[doc(hidden)]
     pub fn close(&self, name: &BackendName) {
         let removed = self.disks.lock().remove(name);
         if let Some(disk) = removed {

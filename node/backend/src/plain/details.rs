@@ -5,7 +5,6 @@ use crate::download::ReadBody;
 
 /// All metadata of an object or version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Details {
     /// Its size, headers and user metadata.
     pub head: Head,
@@ -48,7 +47,6 @@ pub struct Opened {
 
 /// A configuration document of a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum BucketDocument {
     /// Exists also if versioning was never enabled, and then has no `Status`.
     Versioning,

@@ -28,7 +28,6 @@ pub(crate) fn own_data(key: &str) -> Option<&str> {
 
 /// What to scan.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ScanQuery {
     /// Only keys that start with this.
     pub prefix: String,
@@ -51,7 +50,6 @@ impl ScanQuery {
 
 /// A page of a scan. It can be empty although more follow.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ScanPage<T = Entry> {
     /// In the store's order.
     pub entries: Vec<T>,
@@ -74,7 +72,6 @@ impl<T> ScanPage<T> {
 
 /// An entry that a scan passed over.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Skipped {
     /// Its name at the store, with U+FFFD for bytes that are not UTF-8. A folder's ends with `/`.
     pub key: String,
@@ -94,7 +91,6 @@ impl Skipped {
 
 /// All versions of a key.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct History {
     /// The key.
     pub key: String,
@@ -134,7 +130,6 @@ impl From<ScanPage> for ScanPage<History> {
 
 /// A version of an object, or a delete marker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Version {
     /// `None` at a store without versions. The version `null` can be overwritten.
     pub id: Option<String>,

@@ -64,7 +64,6 @@ impl Account {
     }
 
     /// The host name and credentials, which must not be shown to clients.
-    #[doc(hidden)]
     pub async fn private_strings(&self) -> Vec<String> {
         let mut strings = vec![self.host.clone()];
         if let Ok(credentials) = self.keys.credentials().await {

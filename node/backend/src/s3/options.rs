@@ -31,7 +31,6 @@ pub struct S3Options {
 
 impl S3Options {
     /// The most widely supported options, for plain objects in any bucket at an endpoint.
-    #[doc(hidden)]
     pub fn of_account(endpoint: Endpoint) -> Self {
         Self {
             endpoint,
@@ -121,7 +120,6 @@ impl Endpoint {
     }
 
     /// Host, port and path, spelled alike for URLs that are known to reach the same buckets.
-    #[doc(hidden)]
     pub fn canonical(&self) -> String {
         let host = self.host().to_ascii_lowercase();
         let host = match host.trim_end_matches('.') {
@@ -136,7 +134,6 @@ impl Endpoint {
     }
 
     /// The URL without its path.
-    #[doc(hidden)]
     pub fn origin(&self) -> String {
         format!("{}://{}", self.scheme, self.authority)
     }

@@ -7,11 +7,11 @@ use parking_lot::Mutex;
 use super::S3Backend;
 
 /// Clones share the value, so that it can change while the backend is open.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct ProviderClass(Arc<Mutex<Option<String>>>);
 
 impl ProviderClass {
+    /// Changes the class of later writes. `None` leaves the choice to the provider.
     pub fn set(&self, class: Option<String>) {
         *self.0.lock() = class;
     }
@@ -39,7 +39,7 @@ fn is_probe(url: &str) -> bool {
 }
 
 impl S3Backend {
-    #[doc(hidden)]
+    /// Writes replicas in the storage class that `class` holds at the time.
     #[must_use]
     pub fn with_class(mut self, class: ProviderClass) -> Self {
         self.signer.class = class;

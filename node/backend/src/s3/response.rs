@@ -9,7 +9,6 @@ use crate::error::Error;
 const MAX_CODE: usize = 64;
 
 /// A provider's HTTP status and error code, as bounded ASCII text. The provider's message goes only to the log.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProviderResponse {
     summary: String,

@@ -39,10 +39,14 @@ struct Handshakes {
 /// Cheap to clone; clones share everything.
 #[derive(Clone, Debug)]
 pub struct BackendAccess {
+    /// The providers' credentials.
     pub secrets: BackendSecrets,
     classes: Arc<Mutex<BTreeMap<BackendName, ProviderClass>>>,
+    /// This node's name.
     pub own: NodeName,
+    /// Serves this node's disks to its peers.
     pub disks: Arc<DiskServer>,
+    /// Tests whether the local disks accept writes.
     pub write_probes: Arc<WriteProbes>,
     /// Accepts the leader's streams for replica copies, once the jobs have started.
     pub work_queue: Arc<OnceLock<mpsc::Sender<PeerStream>>>,
@@ -150,10 +154,12 @@ impl BackendAccess {
         self.classes.lock().entry(backend.clone()).or_default().clone()
     }
 
+    /// The names of the cluster's nodes; empty until the metadata is read.
     pub fn members(&self) -> Vec<NodeName> {
         self.members.lock().clone()
     }
 
+    /// Opens a stream of `protocol` to the peer port of `node`.
     pub async fn dial(&self, protocol: &[u8], node: &NodeName) -> io::Result<PeerStream> {
         if node.as_str() == NO_NODE {
             return Err(io::Error::other("the disk was replaced"));
@@ -208,6 +214,7 @@ impl BackendAccess {
         }
     }
 
+    /// The connections over which the leader has other nodes copy replicas.
     pub fn remote_workers(&self) -> RemoteWorkers {
         let access = self.clone();
         RemoteWorkers::new(Box::new(move |node: NodeName| {

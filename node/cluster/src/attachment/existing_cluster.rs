@@ -54,6 +54,7 @@ enum BackendOwner {
 }
 
 impl ExistingClusterCheck {
+    /// A check of the backends that `config` lists.
     pub fn on_backends_of(config: &Config, access: &BackendAccess, attached: &Arc<Backends>) -> Self {
         Self {
             attached: Arc::downgrade(attached),

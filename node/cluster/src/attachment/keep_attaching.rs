@@ -39,14 +39,19 @@ const DIRECTORY_CHECK: Duration = Duration::from_secs(10);
 /// The dependencies for attaching a backend.
 #[derive(Debug, Clone)]
 pub struct AttachParts {
+    /// The replicated metadata.
     pub metadata: Metadata,
+    /// The cluster's id and incarnation.
     pub identity: Identity,
+    /// The backends that this node has attached.
     pub backends: Arc<Backends>,
+    /// The credentials and peer connections that reach the backends.
     pub access: BackendAccess,
     /// Idle timeout for backend requests.
     pub timeout: Duration,
     /// The memory budget shared by all bodies in flight.
     pub memory: BodyMemory,
+    /// Receives this node's problems.
     pub local_status: Arc<LocalNodeStatus>,
 }
 
@@ -103,6 +108,7 @@ impl AttachParts {
         }
     }
 
+    /// Borrows these parts to attach a backend.
     pub fn attacher(&self) -> Attacher<'_> {
         Attacher {
             metadata: &self.metadata,

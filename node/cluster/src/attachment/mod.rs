@@ -5,7 +5,6 @@ pub mod existing_cluster;
 pub mod keep_attaching;
 mod mounts;
 pub mod open;
-#[doc(hidden)]
 pub mod standalone_disk;
 pub mod stores;
 pub mod trial;

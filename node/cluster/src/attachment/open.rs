@@ -44,9 +44,13 @@ type Attempt = Option<Result<(), AttachError>>;
 
 /// Attaches backends on behalf of one session.
 pub struct Attacher<'a> {
+    /// The replicated metadata.
     pub metadata: &'a Metadata,
+    /// The cluster's id and incarnation.
     pub identity: &'a Identity,
+    /// The backends that this node has attached.
     pub backends: &'a Backends,
+    /// The credentials and peer connections that reach the backends.
     pub access: &'a BackendAccess,
     /// Idle timeout for backend requests.
     pub timeout: Duration,
@@ -222,6 +226,7 @@ pub async fn enter_backend(metadata: &Metadata, settings: &BackendSettings) -> R
         .map(drop)
 }
 
+/// The name of the kind that a backend's record stores.
 pub fn kind(kind: &BackendKind) -> &'static str {
     match kind {
         BackendKind::Fs { .. } => "fs",

@@ -18,6 +18,7 @@ use crate::settings::agreement::Agreement;
 /// A store, and the revision of the settings that it was opened under.
 type Opened = (u64, Arc<dyn PlainStore>);
 
+/// The stores that the settings and this node's `remotes` describe, opened on first use.
 #[derive(Debug)]
 pub struct ConfiguredStores {
     agreement: Arc<Agreement>,
@@ -28,6 +29,7 @@ pub struct ConfiguredStores {
 }
 
 impl ConfiguredStores {
+    /// Opens no store yet.
     pub fn new(agreement: Arc<Agreement>, backends: Arc<Backends>, local: &NodeConfig) -> Self {
         Self {
             agreement,
@@ -38,6 +40,7 @@ impl ConfiguredStores {
         }
     }
 
+    /// Takes the remotes of a reloaded configuration, and forgets the opened stores.
     pub fn reload(&self, local: &NodeConfig) {
         self.remotes.lock().clone_from(&local.remotes);
         self.opened.lock().clear();
@@ -68,6 +71,7 @@ fn refusal(name: &BackendName, why: &str) -> Error {
     Error::new(ErrorKind::Denied, Operation::Open, &Arc::new(name.clone())).with_source(why.to_owned())
 }
 
+/// Opens the location of a backend as a store of plain objects.
 pub async fn open_backend(
     name: &BackendName,
     settings: &ClusterSettings,
@@ -92,6 +96,7 @@ pub async fn open_backend(
     }
 }
 
+/// Opens an entry of `remotes`. Fails with the remedy if there is none.
 pub async fn open_remote(
     name: &BackendName,
     remote: Option<Remote>,

@@ -13,6 +13,7 @@ const TEXT: &[u8] = b"Holdfast tests this location. This object may be deleted.\
 /// The result of a trial in which only the delete may have failed.
 #[derive(Debug)]
 pub enum TrialOutcome {
+    /// Every request succeeded.
     Passed,
     /// The test object remains, as it does in a bucket with default retention.
     NotDeleted(Error),

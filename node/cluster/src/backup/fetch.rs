@@ -25,6 +25,7 @@ use crate::attachment::access::BackendAccess;
 
 /// A state in a temporary folder.
 pub struct Fetched {
+    /// The state, which later log entries can still be applied to.
     pub state: RollForward,
     folder: TempDir,
     /// Whether a newer state may exist that could not be read.
@@ -55,6 +56,7 @@ impl Fetched {
         }
     }
 
+    /// Copies the state of a data directory.
     pub fn from_store(store: &Store) -> Result<Self, Error> {
         let folder = temporary_folder()?;
         Self::with_own_conflict(store.export(folder.path())?, folder)
@@ -71,6 +73,7 @@ impl Fetched {
         Ok(Self::new(state, folder, conflict))
     }
 
+    /// The history that this state is on.
     pub fn lineage(&self) -> Result<Lineage, raft_machine::Fault> {
         let mut lineage = Lineage::new(
             &self.state.view(),
@@ -130,6 +133,7 @@ impl Fetched {
     }
 }
 
+/// Creates a folder for a state, which is deleted on drop.
 pub fn temporary_folder() -> Result<TempDir, Error> {
     let folder = tempfile::Builder::new().prefix("holdfast-backup").tempdir();
     Ok(folder.map_err(|error| {

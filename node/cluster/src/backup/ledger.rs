@@ -14,7 +14,6 @@ use super::shipper::Shipper;
 
 /// Kept apart from the shipper's progress, because concurrent writes and the collector use it while that is locked.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct Ledger(Mutex<Entries>);
 
 #[derive(Debug, Default)]

@@ -50,6 +50,7 @@ impl Lineage {
         })
     }
 
+    /// Whether the backends have changes that the state lacks.
     pub fn has_conflict(&self) -> bool {
         self.has_conflict
     }

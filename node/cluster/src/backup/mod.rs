@@ -49,7 +49,6 @@ const PIECE_BYTES: usize = 1 << 20;
 
 /// Why a backup cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum InvalidBackup {
     /// The magic bytes are missing.
     #[error("not a Holdfast backup")]

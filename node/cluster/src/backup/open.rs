@@ -46,7 +46,6 @@ impl<'a, R: Read> SealedReader<'a, R> {
     }
 
     /// Whether another generation of the secret than the current one has sealed it.
-    #[doc(hidden)]
     pub fn has_replaced_secret(&self) -> bool {
         let current = self.secret.mac(Purpose::Backups, b"");
         self.prologue

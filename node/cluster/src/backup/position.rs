@@ -18,6 +18,7 @@ const LOST_SNAPSHOTS: usize = 32;
 /// The state of the backups stored on the backends.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Position {
+    /// The cluster incarnation that the backups belong to.
     #[prost(uint32, tag = "1")]
     pub incarnation: u32,
     /// The index after the last entry that is backed up; 0 before the first snapshot.
@@ -26,8 +27,10 @@ pub struct Position {
     /// When the last file was written, in milliseconds since 1970.
     #[prost(uint64, tag = "3")]
     pub written_ms: u64,
+    /// When the newest snapshot was written, in milliseconds since 1970.
     #[prost(uint64, tag = "4")]
     pub snapshot_ms: u64,
+    /// The size of that snapshot.
     #[prost(uint64, tag = "5")]
     pub snapshot_bytes: u64,
     /// Size of the log since the snapshot, in bytes.

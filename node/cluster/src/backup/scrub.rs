@@ -103,6 +103,7 @@ impl Scrub {
 }
 
 impl Shipper {
+    /// Whether a pass over the backup files is in progress.
     pub async fn is_scrubbing(&self) -> bool {
         self.progress.lock().await.scrub.is_some()
     }

@@ -47,20 +47,30 @@ const LONG_LOG: u64 = 64 << 20;
 /// How often a flush is repeated after older backups have made room.
 const FLUSH_RETRIES: usize = 8;
 
+/// Writes snapshots and log entries to the backends, and prunes old ones.
 #[derive(Debug)]
 pub struct Shipper {
+    /// Takes backups of the metadata.
     pub backup: Backup,
+    /// The backends that this node has attached.
     pub backends: Arc<Backends>,
+    /// Keeps the backends' markers.
     pub markers: Arc<MarkerKeeper>,
+    /// The cluster's id and incarnation.
     pub identity: Identity,
+    /// Receives this node's problems.
     pub status: Arc<LocalNodeStatus>,
     /// With the meaning of the newest feature level. See `config_in_effect`.
     pub config: BackupConfig,
+    /// The `metadata` section of the configuration.
     pub log: MetadataConfig,
+    /// The state between steps.
     pub progress: Mutex<Progress>,
+    /// The state that concurrent writes and the collector share.
     pub ledger: Ledger,
 }
 
+/// What the shipper remembers between steps while this node leads.
 #[derive(Debug, Default)]
 pub struct Progress {
     tail: Option<Tail>,
@@ -133,6 +143,7 @@ impl BackgroundTask for ShipBackups {
 }
 
 impl Shipper {
+    /// The background task that steps the shipper.
     pub fn task(self: Arc<Self>) -> impl BackgroundTask {
         ShipBackups {
             shipper: self,

@@ -24,7 +24,6 @@ type Pieces = mpsc::Receiver<io::Result<Option<Bytes>>>;
 
 /// Failure to start or confirm a backup.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum BackupError {
     /// The backup command could not be committed.
     #[error("cannot register the backup with the cluster")]
@@ -51,7 +50,7 @@ pub struct Backup {
 }
 
 impl Backup {
-    #[doc(hidden)]
+    /// Backs up `metadata`, encrypted with `secret`.
     pub fn new(metadata: Metadata, secret: Arc<ClusterSecret>) -> Self {
         Self { metadata, secret }
     }

@@ -14,9 +14,13 @@ use time::OffsetDateTime;
 
 use super::Error;
 
+/// The file name of the CA certificate.
 pub const CA_CERTIFICATE: &str = "ca.crt";
+/// The file name of the CA's private key.
 pub const CA_KEY: &str = "ca.key";
+/// The file name of the cluster secret.
 pub const CLUSTER_SECRET: &str = "cluster.secret";
+/// The file name of the master key.
 pub const MASTER_KEY: &str = "master.key";
 /// The id of the last replacement whose keys became current.
 pub const SWITCHED: &str = "held/switched";
@@ -52,6 +56,7 @@ pub struct Bundle {
     pub node_keys: Value,
     /// Contents by file name.
     pub files: BTreeMap<String, String>,
+    /// The cluster's settings and peers.
     pub cluster: SavedCluster,
 }
 
@@ -167,6 +172,7 @@ impl Bundle {
         ))
     }
 
+    /// Parses the text of a recovery kit.
     pub fn from_kit(text: &str) -> Result<Self, Error> {
         let mut lines = text.trim_start_matches('\u{feff}').trim().lines().map(str::trim);
         if !matches!(lines.next(), Some(KIT_HEADER | HELD_KIT_HEADER)) {

@@ -36,6 +36,7 @@ const LONGEST_MESSAGE: u32 = 4 << 20;
 const FOUNDING_PREFIX: &str = "hfinit-";
 const INVITATION_PREFIX: &str = "hfinvite-";
 
+/// The random part of a token.
 pub type Secret = [u8; 16];
 
 /// Admits one machine.
@@ -44,10 +45,12 @@ pub struct Token {
     pub is_founding: bool,
     /// SHA-256 of the CA file.
     authority: [u8; 32],
+    /// Proves that the machine was invited.
     pub secret: Secret,
 }
 
 impl Token {
+    /// A random token for the cluster whose CA file is `authority`.
     pub fn new(authority: &str, is_founding: bool) -> Result<Self, Error> {
         Ok(Self {
             is_founding,
@@ -100,6 +103,7 @@ impl FromStr for Token {
     }
 }
 
+/// Writes a message as JSON, after its length.
 pub async fn send(stream: &mut (impl AsyncWrite + Unpin), message: &impl Serialize) -> Result<(), Error> {
     let json = serde_json::to_vec(message)?;
     stream
@@ -108,6 +112,7 @@ pub async fn send(stream: &mut (impl AsyncWrite + Unpin), message: &impl Seriali
     Ok(stream.flush().await?)
 }
 
+/// Reads a message that [`send`] has written.
 pub async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> Result<T, Error> {
     const FOREIGN: &str = "the other side does not speak this release's join protocol";
     let length = stream
@@ -164,6 +169,7 @@ impl Acceptor {
 
 /// The side of `join`, after it has shown its token.
 pub struct Connection {
+    /// The encrypted channel.
     pub stream: TlsStream<TcpStream>,
     /// The address that this machine connects from.
     pub local: IpAddr,
@@ -171,6 +177,7 @@ pub struct Connection {
     pub authority: String,
 }
 
+/// Connects to `address`, verifies its CA against the token, and presents the token.
 pub async fn connect(address: &str, token: &Token) -> Result<Connection, Error> {
     let connecting = async {
         let mut stream = TcpStream::connect(address).await?;

@@ -17,6 +17,7 @@ pub fn label(cluster: ClusterId, nonce: BackendNonce) -> String {
 /// What happens to the disks of one node.
 #[derive(Default)]
 pub struct DiskPlan {
+    /// The node's name.
     pub node: String,
     /// `None` keeps the zones that the disks have or inherit.
     pub zone: Option<String>,
@@ -26,11 +27,14 @@ pub struct DiskPlan {
     pub lost: Vec<String>,
     /// A disk that is replaced while it can still be read.
     pub leaving: Option<String>,
+    /// New disks, with their directories.
     pub added: Vec<(String, PathBuf)>,
+    /// Whether the replication factor is raised too.
     pub raises_factor: bool,
 }
 
 impl DiskPlan {
+    /// A plan for `member` that changes no disk yet.
     pub fn of(member: &Member) -> Self {
         Self {
             node: member.name.clone(),
@@ -80,6 +84,7 @@ impl DiskPlan {
         })
     }
 
+    /// Makes the planned changes in a settings document.
     pub fn apply(&self, settings: &mut Value) {
         let Some(backends) = settings["backends"].as_array_mut() else {
             return;
@@ -128,6 +133,7 @@ impl DiskPlan {
         }
     }
 
+    /// Describes the changes for the operator.
     pub fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         notes.extend(

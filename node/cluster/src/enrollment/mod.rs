@@ -15,17 +15,21 @@ use serde::{Deserialize, Serialize};
 
 /// Where the package keeps the configuration, and where `holdfast admin` looks for it.
 pub const CONFIG_DIR: &str = "/etc/holdfast";
+/// The name of the configuration file in a node's folder.
 pub const CONFIG_FILE: &str = "config.yaml";
 
 /// A machine, as it introduces itself.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Member {
+    /// Its node name.
     pub name: String,
     /// `host:port` of its peer port.
     pub address: String,
     /// The first of its disks.
     pub disk: PathBuf,
+    /// Its disks after the first.
     pub further_disks: Vec<PathBuf>,
+    /// Its failure domain, if the operator has named one.
     pub zone: Option<String>,
     /// The directories that hold a backend, each with its [`disks::label`].
     pub found: Vec<(PathBuf, String)>,
@@ -34,6 +38,7 @@ pub struct Member {
 /// What a running node tells a machine that has shown a valid invitation.
 #[derive(Serialize, Deserialize)]
 pub struct Vacancy {
+    /// The node that the machine replaces, if any.
     pub replaces: Option<String>,
     /// The directories of that node's disks.
     pub disks: Vec<PathBuf>,
@@ -44,6 +49,7 @@ pub struct Vacancy {
 /// What the machine gets once it is admitted.
 #[derive(Serialize, Deserialize)]
 pub struct Admitted {
+    /// The cluster's keys and settings.
     pub bundle: bundle::Bundle,
     /// What has changed in the cluster, for the operator.
     pub notes: Vec<String>,
@@ -53,6 +59,7 @@ pub struct Admitted {
 const MAX_DISKS: usize = 64;
 
 impl Member {
+    /// The directories of all its disks.
     pub fn disks(&self) -> impl Iterator<Item = &PathBuf> {
         [&self.disk].into_iter().chain(&self.further_disks)
     }
@@ -93,6 +100,7 @@ impl Member {
     }
 }
 
+/// Validates the name of a zone.
 pub fn zone(text: &str) -> Result<String, &'static str> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     if (1..=63).contains(&text.len()) && text.bytes().all(is_allowed) {
@@ -101,6 +109,7 @@ pub fn zone(text: &str) -> Result<String, &'static str> {
     Err("a zone has 1 to 63 letters, digits, dots, hyphens and underscores")
 }
 
+/// Checks that `address` has the form `HOST:PORT`.
 pub fn check_address(address: &str) -> Result<(), Error> {
     let is_named = address
         .rsplit_once(':')
@@ -124,6 +133,7 @@ pub fn check_path(path: &Path) -> Result<(), Error> {
     Err("a directory must be printable UTF-8 of at most 1,024 bytes, without `${`, `$$` or `..`".into())
 }
 
+/// Random bytes from the operating system.
 pub fn random<const N: usize>() -> Result<[u8; N], Error> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(|error| error.to_string())?;

@@ -27,10 +27,14 @@ const CATCH_UP_ATTEMPTS: u32 = 30;
 /// How long the HTTP listeners of all nodes may take to serve their new certificates.
 const LISTENER_DELAY: Duration = Duration::from_secs(3);
 
+/// Applies replacements of the cluster's keys on this node.
 #[derive(Clone)]
 pub struct Follower {
+    /// The replicated metadata.
     pub metadata: Metadata,
+    /// The credentials and peer connections that reach the backends.
     pub access: BackendAccess,
+    /// The cluster secret.
     pub secret: Arc<ClusterSecret>,
 }
 
@@ -91,6 +95,7 @@ impl Follower {
         Ok(())
     }
 
+    /// The background task that follows the replicated state.
     pub fn task(self, config: LoadedConfig, keys: Arc<BucketKeys>) -> impl BackgroundTask {
         // A recovery deletes the row, and leaves the fence.
         let is_fenced = self

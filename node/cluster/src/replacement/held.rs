@@ -135,6 +135,7 @@ impl Held {
         Ok(text)
     }
 
+    /// Whether the cluster secret in the key files has been replaced at least once.
     pub fn was_shut_out(&self) -> bool {
         ClusterSecret::from_file(&self.secret_file).is_ok_and(|secret| secret.generation() > 0)
     }

@@ -98,6 +98,7 @@ impl Adopted {
         !self.unreadable.load(Ordering::Relaxed)
     }
 
+    /// The agreement that the settings come from.
     pub fn agreement(&self) -> &Agreement {
         &self.agreement
     }
@@ -277,6 +278,7 @@ pub struct KeepAdopted {
 }
 
 impl KeepAdopted {
+    /// A task that keeps `adopted` current, and reports failures to `status`.
     pub fn new(adopted: Arc<Adopted>, status: Arc<LocalNodeStatus>) -> Self {
         Self {
             adopted,

@@ -117,10 +117,15 @@ pub(super) enum Load {
 /// Reconciles one node's settings with the cluster's, using the cluster secret.
 #[derive(Debug)]
 pub struct Agreement {
+    /// The replicated metadata.
     pub metadata: Metadata,
+    /// This node.
     pub node: NodeId,
+    /// The cluster secret.
     pub secret: Arc<ClusterSecret>,
+    /// Validates settings before they are proposed.
     pub rules: SettingsValidator,
+    /// The settings that were parsed last.
     pub cache: SettingsCache,
 }
 
@@ -446,6 +451,7 @@ impl Agreement {
         })
     }
 
+    /// The keyed digest by which nodes compare `settings`.
     pub fn fingerprint(&self, settings: &ClusterSettings) -> Digest {
         fingerprint(settings, &self.secret)
     }
@@ -461,6 +467,7 @@ impl Agreement {
         Ok(sealed.map_err(SettingsError::Seal)?.into())
     }
 
+    /// Decrypts and parses the stored settings.
     pub fn open(&self, present: &SettingsRecord) -> Result<ClusterSettings, SettingsError> {
         self.cached(present).map(Arc::unwrap_or_clone)
     }
@@ -484,6 +491,7 @@ impl Agreement {
     }
 }
 
+/// The digest of `settings`, keyed with the cluster secret.
 pub fn fingerprint(settings: &ClusterSettings, secret: &ClusterSecret) -> Digest {
     let mac = |statement: &[u8]| secret.mac(Purpose::Fingerprints, statement);
     Digest(settings.fingerprint(mac).0)

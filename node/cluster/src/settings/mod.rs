@@ -20,7 +20,6 @@ pub mod storage_policy;
 pub(crate) mod used_backends;
 mod used_classes;
 mod used_targets;
-#[doc(hidden)]
 pub mod users;
 pub mod validator;
 

@@ -8,6 +8,7 @@ pub fn is_disk(backend: &BackendSettings) -> bool {
     matches!(backend.kind, BackendKind::Node { .. }) || !backend.is_shared()
 }
 
+/// The storage policy that `settings` give the node `own`.
 pub fn storage_policy(settings: &ClusterSettings, own: &raft_types::NodeName) -> StoragePolicy {
     let backends = settings.backends.iter().map(|backend| ListedBackend {
         name: backend.name.clone(),

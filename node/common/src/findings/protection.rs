@@ -5,11 +5,14 @@ use std::time::Duration;
 use super::{Code, Finding};
 use crate::human::span;
 
+/// The protection that the settings in effect give.
 #[derive(Clone, Copy, Debug)]
 pub struct Protection {
+    /// Whether new objects are encrypted.
     pub encrypts: bool,
     /// Zero if there is no default window.
     pub history_window: Duration,
+    /// Whether replicas are verified in the background.
     pub scrubs: bool,
     /// `None` without automatic metadata backups.
     pub restore_window: Option<Duration>,

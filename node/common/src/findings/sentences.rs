@@ -33,16 +33,19 @@ pub fn restore_time(millis: u64) -> jiff::Timestamp {
     jiff::Timestamp::from_second(millis.div_ceil(1000).cast_signed()).unwrap_or_default()
 }
 
+/// Reports that objects have no redundancy.
 pub fn single_replica() -> Finding {
     let what = "each object has one replica; with a second backend, set replication.factor to 2";
     Finding::new(Code::SingleReplica, what)
 }
 
+/// Reports that the quorum depends on one zone.
 pub fn quorum_in_one_zone(zone: &str) -> Finding {
     let what = format!("without zone {zone} there is no quorum; spread the voters over three zones");
     Finding::new(Code::QuorumInOneZone, what).about(zone)
 }
 
+/// Reports that no recovery kit has been written.
 pub fn kit_missing() -> Finding {
     let what = "no recovery kit yet; write one with `holdfast admin backups recovery-kit FILE`";
     Finding::new(Code::KitMissing, what)
@@ -58,6 +61,7 @@ pub fn raise_budget(backend: &str, budget: &str, limit: Option<&str>) -> String 
     format!("`holdfast admin backends set {backend} {option}`")
 }
 
+/// Reports that a budget will run out before it resets.
 pub fn budget_forecast(backend: &str, budget: &str, exhausted_ms: u64, reset_ms: u64) -> Finding {
     let what = format!(
         "at this month's rate, the {budget} budget of backend {backend} runs out on {}, and resets on {}; see \
@@ -69,6 +73,7 @@ pub fn budget_forecast(backend: &str, budget: &str, exhausted_ms: u64, reset_ms:
     Finding::new(Code::BudgetForecast, what).about(backend)
 }
 
+/// Reports that a named key is scheduled for destruction.
 pub fn key_destruction(key: &str, due_ms: u64) -> Finding {
     let what = format!(
         "named key {key} will be destroyed at {}; `holdfast admin keys named cancel {key}` keeps it",
@@ -77,6 +82,7 @@ pub fn key_destruction(key: &str, due_ms: u64) -> Finding {
     Finding::new(Code::KeyDestructionPending, what).about(key)
 }
 
+/// Reports how far the expiry clock is behind.
 pub fn expiry_lag(lag_ms: u64) -> Finding {
     let what = format!(
         "the expiry clock is {} behind, so data and keys expire late until it has caught up; if the nodes' \
@@ -86,6 +92,7 @@ pub fn expiry_lag(lag_ms: u64) -> Finding {
     Finding::new(Code::ExpiryClockLagging, what)
 }
 
+/// Reports how many buckets have lost history for lack of space.
 pub fn history_shortened(buckets: u64) -> Finding {
     let what = format!(
         "buckets whose history was shortened for lack of space: {buckets}; see `holdfast admin buckets history show`"
@@ -93,6 +100,7 @@ pub fn history_shortened(buckets: u64) -> Finding {
     Finding::new(Code::HistoryShortened, what)
 }
 
+/// Reports that a request budget delays the next backup.
 pub fn backup_delayed(until_ms: u64) -> Finding {
     let what = format!(
         "a request budget delays its backend's next backup until {}",

@@ -82,17 +82,18 @@ pub(super) fn background(root: &RootKeys, findings: &mut Diagnostics) -> Backgro
             "must be at least 0.01; use `holdfast admin jobs pause` to stop a job",
         );
     }
-    let mut settings = BackgroundSettings::default();
-    settings.share = *keys.share;
-    settings.bytes_per_sec = keys.bytes_per_sec.filter(|rate| *rate > 0);
-    if settings.bytes_per_sec.is_some_and(|rate| rate < 1 << 20) {
+    let bytes_per_sec = keys.bytes_per_sec.filter(|rate| *rate > 0);
+    if bytes_per_sec.is_some_and(|rate| rate < 1 << 20) {
         findings.problem(
             keys.bytes_per_sec.path(),
             "must be 0 or at least 1MiB, or transfers would time out",
         );
     }
-    settings.scrub_period = protection::scrub_period(&root.integrity);
-    settings
+    BackgroundSettings {
+        share: *keys.share,
+        bytes_per_sec,
+        scrub_period: protection::scrub_period(&root.integrity),
+    }
 }
 
 /// The first key that needs `Feature::Placement`.

@@ -105,7 +105,6 @@ fn offsite(name: &str, settings: &ClusterSettings) -> Result<BackendName, String
 
 impl ClusterSettings {
     /// Why writes could not meet these three settings with only the backends that `stays` selects.
-    #[doc(hidden)]
     pub fn unmet_spread(&self, stays: impl Fn(&BackendName) -> bool) -> Option<String> {
         let buckets = self
             .bucket_policies

@@ -11,7 +11,6 @@ const HARMLESS: [&str; 3] = ["access_key_id", "admin_key", "session_secret"];
 
 impl ClusterSettings {
     /// The cluster-wide secrets, by path.
-    #[doc(hidden)]
     pub fn credentials(&self) -> Vec<(String, Secret)> {
         let json: Json = yaml_serde::from_slice(self.document()).unwrap_or_default();
         find(ROOT, &json, "")

@@ -18,7 +18,6 @@ pub struct FileEdit {
 impl FileEdit {
     /// The edit of a managed `file` since its cluster keys were `old`. A demo's keys are complete, so deleting one
     /// restores its default.
-    #[doc(hidden)]
     pub fn since(current: &ClusterSettings, old: &Json, file: &FileSource) -> Self {
         let stored = |keys: &Json| ClusterSettings::read(&keys.to_string())?.to_json();
         if file.is_demo

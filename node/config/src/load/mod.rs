@@ -137,7 +137,6 @@ impl Loader {
     }
 
     /// Marks the configuration as the one that `holdfast serve DIR` generates.
-    #[doc(hidden)]
     #[must_use]
     pub fn standalone(mut self) -> Self {
         self.is_standalone = true;
@@ -145,7 +144,6 @@ impl Loader {
     }
 
     /// Marks the configuration as a demo's, which is checked as a complete file but has managed settings.
-    #[doc(hidden)]
     #[must_use]
     pub fn demo(mut self, settings_file: PathBuf) -> Self {
         self.demo_settings_file = Some(settings_file);

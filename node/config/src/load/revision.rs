@@ -19,7 +19,6 @@ use crate::{ClusterSettings, FileSource, Problem, Problems, REDACTED, Secret};
 pub(super) const ITEM_NAMES: [&str; 3] = ["name", "access_key_id", "url"];
 
 /// A file that an admin wants to apply.
-#[doc(hidden)]
 pub struct SettingsFile {
     /// Its cluster and connection keys, with variables expanded. Secret.
     pub document: String,
@@ -30,6 +29,7 @@ pub struct SettingsFile {
 }
 
 impl SettingsFile {
+    /// Reads and validates the cluster settings in a file.
     pub fn read(path: &Path) -> Result<Self, Problems> {
         let mut text = String::new();
         let mut node_keys = Vec::new();
@@ -49,7 +49,6 @@ impl SettingsFile {
     }
 }
 
-#[doc(hidden)]
 impl ClusterSettings {
     /// Reads the settings that are to replace these. A redacted secret keeps its current value.
     pub fn revised(&self, yaml: &str, stores_credentials: bool) -> Result<Self, Problems> {
@@ -143,7 +142,6 @@ impl ClusterSettings {
 }
 
 /// Lays `above` over `below`: sections are merged, lists and scalars replaced, and null changes nothing.
-#[doc(hidden)]
 pub fn merge(below: &mut Json, above: &Json) {
     match (below, above) {
         (_, Json::Null) => {}

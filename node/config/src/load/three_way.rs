@@ -16,7 +16,6 @@ const PAIRS: [[&str; 2]; 3] = [
 
 /// Makes the changes from `old` to `new` in `current`. Returns warnings about an admin's changes: deleted entries, which
 /// stay deleted, and the limits of replaced keys.
-#[doc(hidden)]
 pub fn merge_changes(current: &mut Json, old: &Json, new: &Json) -> Vec<String> {
     let has_entries = |list: &Json| list[0].is_object();
     if old == new {

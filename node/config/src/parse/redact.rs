@@ -8,7 +8,6 @@ const OMITTED: &str = "<omitted>";
 
 impl Problem {
     /// For a node's log and status: without quoted values, and without keys that resemble no known one.
-    #[doc(hidden)]
     #[must_use]
     pub fn redacted(&self) -> Self {
         let mut message = self.message.clone();

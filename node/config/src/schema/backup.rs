@@ -30,7 +30,6 @@ section! {
 
     /// Automatic metadata backups.
     #[derive(Clone, Debug)]
-    #[non_exhaustive]
     pub struct BackupConfig {
         /// Whether the leader writes backups.
         pub enabled: bool,

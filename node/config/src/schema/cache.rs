@@ -23,6 +23,5 @@ section! {
 
     /// The read cache.
     #[derive(Clone, Debug)]
-    #[non_exhaustive]
     pub struct CacheConfig {}
 }

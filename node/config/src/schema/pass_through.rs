@@ -21,7 +21,6 @@ section! {
 
     /// The provider account of pass-through buckets.
     #[derive(Clone, Debug)]
-    #[non_exhaustive]
     pub struct AccountConfig {
         /// Where it is.
         pub endpoint: Endpoint,
@@ -55,7 +54,6 @@ section! {
 
     /// Pass-through buckets.
     #[derive(Clone, Debug)]
-    #[non_exhaustive]
     pub struct PassThroughConfig {
         /// Their provider account.
         pub account: AccountConfig,

@@ -77,7 +77,6 @@ section! {
 
     /// Trace export.
     #[derive(Clone, Debug, Default, PartialEq)]
-    #[non_exhaustive]
     pub struct TracingConfig {}
 }
 

@@ -27,7 +27,6 @@ use crate::{
 pub const OPERATOR: &str = node_common::OPERATOR;
 
 /// The node of a replaced disk. The successor may have the same node name and path, and must not be mistaken for it.
-#[doc(hidden)]
 pub const NO_NODE: &str = "replaced.invalid";
 
 /// The cluster-wide part of a configuration. It has private fields, so it can gain public ones.
@@ -64,13 +63,10 @@ pub struct ClusterSettings {
     /// Budgets, billing months and prices of every backend.
     pub budgets: BTreeMap<BackendName, BudgetSettings>,
     /// The providers that may charge for downloads.
-    #[doc(hidden)]
     pub billed_egress: BTreeSet<BackendName>,
     /// The free allowances of the backends that have any.
-    #[doc(hidden)]
     pub allowances: BTreeMap<BackendName, node_common::allowance::Allowance>,
     /// The `max_object_size` of the backends that have one.
-    #[doc(hidden)]
     pub size_limits: BTreeMap<BackendName, u64>,
     /// The buckets that differ from the defaults.
     pub bucket_policies: BTreeMap<BucketName, BucketOverrides>,
@@ -89,25 +85,18 @@ pub struct ClusterSettings {
     /// The provider credentials that are part of the settings.
     pub credentials: crate::BackendSecrets,
     /// The configuration file that these settings were loaded from; empty for settings from the cluster.
-    #[doc(hidden)]
     pub file: Arc<crate::FileSource>,
     /// The buckets whose versioning or documents are declared.
-    #[doc(hidden)]
     pub declared_buckets: Vec<DeclaredBucket>,
     /// The limits of the access keys that have any.
-    #[doc(hidden)]
     pub key_scopes: BTreeMap<String, crate::KeyScope>,
     /// The issuers and roles of single sign-on.
-    #[doc(hidden)]
     pub oidc: crate::OidcSettings,
     /// The storage classes.
-    #[doc(hidden)]
     pub classes: ClassSettings,
     /// The compression of each bucket.
-    #[doc(hidden)]
     pub compression: CompressionPolicy,
     /// The targets of replication and notification rules.
-    #[doc(hidden)]
     pub targets: Vec<node_common::targets::Target>,
     /// The machines and zones that a write must reach.
     pub min_spread: node_common::MinSpread,
@@ -118,7 +107,6 @@ pub struct ClusterSettings {
     /// The storage class of new replicas at each provider that has one.
     pub provider_classes: BTreeMap<BackendName, String>,
     /// The warnings of `config check` about these keys. Empty for the settings of a node's own file.
-    #[doc(hidden)]
     pub warnings: Vec<String>,
     /// The features that are needed because a key is present, each with that key.
     pub(crate) feature_keys: Vec<(Feature, String)>,
@@ -150,7 +138,6 @@ impl BackendSettings {
     }
 
     /// Its failure domain; `None` if it is alone in one.
-    #[doc(hidden)]
     pub fn failure_domain(&self) -> Option<String> {
         let of_node = || self.node().map(|node| format!("node {node}"));
         self.domain.clone().or_else(of_node)
@@ -175,7 +162,6 @@ impl ClusterSettings {
     }
 
     /// The features that must be enabled, because earlier releases reject these settings.
-    #[doc(hidden)]
     pub fn required_features(&self) -> Vec<Feature> {
         self.feature_causes()
             .into_iter()
@@ -259,7 +245,6 @@ impl ClusterSettings {
 
     /// The [`fingerprint`](Self::fingerprint) that the settings would have without the backends' quotas, budgets and
     /// prices. It is the same at every feature level.
-    #[doc(hidden)]
     pub fn fingerprint_without_limits(&self, mac: impl FnOnce(&[u8]) -> [u8; 32]) -> Fingerprint {
         Fingerprint(mac(self.statement_without_limits.0.as_slice()))
     }

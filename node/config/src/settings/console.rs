@@ -6,7 +6,6 @@ use crate::{ListenAddr, NodeSettings, Secret};
 
 /// The `ui` section.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ConsoleConfig {
     /// Whether the console is served.
     pub enabled: bool,

@@ -7,7 +7,6 @@ const MAX_SCOPES: usize = 20;
 const MAX_PREFIX: usize = 1024;
 
 /// What an access key is confined to.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyScope {
     /// Empty means all.
@@ -17,7 +16,6 @@ pub struct KeyScope {
 }
 
 /// The bucket and prefix of a scope.
-#[doc(hidden)]
 pub fn split_scope(scope: &str) -> (&str, &str) {
     scope.split_once('/').unwrap_or((scope, ""))
 }

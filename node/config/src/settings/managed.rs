@@ -17,7 +17,6 @@ use serde_json::Value as Json;
 const HEADER: &str = "holdfast cluster settings 1";
 
 /// The content of `cluster.settings_file`. Secret.
-#[doc(hidden)]
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SavedCluster {
@@ -38,9 +37,9 @@ pub struct SavedCluster {
 }
 
 /// The keys that a configuration file sets, with variables expanded. Secret.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct FileSource {
+    /// The node-local keys.
     pub node_keys: Json,
     /// With the connection keys.
     pub cluster_keys: Json,
@@ -71,6 +70,7 @@ impl fmt::Debug for FileSource {
 }
 
 impl FileSource {
+    /// Whether the cluster holds the settings, so that the node keeps a copy in `cluster.settings_file`.
     pub fn is_managed(&self) -> bool {
         self.settings_file.is_some()
     }
@@ -86,6 +86,7 @@ impl SavedCluster {
         ))
     }
 
+    /// Reads and decrypts the saved copy. Returns the default if `path` does not exist.
     pub fn read(path: &Path, secret_file: &Path) -> io::Result<Self> {
         let text = match std::fs::read_to_string(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),

@@ -111,7 +111,6 @@ pub struct MetricsConfig {
 
 /// Which names chosen by users appear in logs, traces and metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RequestLabels {
     /// Whether logs and traces have object keys.
     pub object_keys: bool,

@@ -8,7 +8,6 @@ use crate::values::forms::ListenAddr;
 /// The node keys that have no field in [`NodeConfig`](crate::NodeConfig) or its sections, which are mostly exhaustive.
 /// [`NodeConfig::settings`](crate::NodeConfig::settings) returns them.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct NodeSettings {
     /// `server.header_v2`.
     pub header_v2: bool,
@@ -19,13 +18,10 @@ pub struct NodeSettings {
     /// Whether the file sets `server.body_memory`.
     pub has_body_memory: bool,
     /// Whether the file sets `server.max_connections`.
-    #[doc(hidden)]
     pub has_max_connections: bool,
     /// Whether the file sets `cache.max_size`.
-    #[doc(hidden)]
     pub has_cache_size: bool,
     /// Whether the file sets `metadata.block_cache_size`.
-    #[doc(hidden)]
     pub has_block_cache_size: bool,
     /// `metadata.block_cache_size`.
     pub block_cache_size: usize,
@@ -36,7 +32,6 @@ pub struct NodeSettings {
     /// `cluster.digest_interval`; `None` without a `cluster` section.
     pub digest_interval: Option<Duration>,
     /// Whether the file sets `cluster.digest_interval`.
-    #[doc(hidden)]
     pub has_digest_interval: bool,
     /// `cluster.gateway_prefix`.
     pub gateway_prefix: Option<String>,

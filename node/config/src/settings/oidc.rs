@@ -10,7 +10,6 @@ use crate::{AllowedBuckets, BucketCreation, KeyScope, Secret};
 
 /// The `oidc` section.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct OidcSettings {
     /// All issuers, including disabled ones.
     pub issuers: Vec<IssuerSettings>,
@@ -20,7 +19,6 @@ pub struct OidcSettings {
 
 /// An identity provider whose tokens are trusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct IssuerSettings {
     /// Its name in roles and logs.
     pub name: String,
@@ -50,7 +48,6 @@ pub struct IssuerSettings {
 
 /// The rights of the people or workloads whose tokens meet some conditions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RoleSettings {
     /// Its name.
     pub name: String,
@@ -65,7 +62,6 @@ pub struct RoleSettings {
     /// Whether a session can create buckets.
     pub creation: BucketCreation,
     /// The actions and prefixes that a session is confined to.
-    #[doc(hidden)]
     pub scope: KeyScope,
     /// Its admin role. A confined role has none.
     pub admin_role: Option<AdminRole>,
@@ -84,7 +80,6 @@ pub struct RoleSettings {
 
 /// A requirement on one claim of a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ClaimCondition {
     /// The name of a top-level claim or, if it starts with `/`, a JSON pointer.
     pub claim: String,
@@ -123,7 +118,6 @@ impl OidcSettings {
     }
 
     /// The claims that the issuer's enabled roles test and a token lacks.
-    #[doc(hidden)]
     pub fn missing_claims(&self, issuer: &str, claims: &Json) -> std::collections::BTreeSet<&str> {
         let conditions = self
             .enabled_roles()
@@ -137,7 +131,6 @@ impl OidcSettings {
 
     /// A canonical text of the settings that decide which tokens can assume `role`; `None` if it or its issuer is
     /// disabled. The cluster stores a digest of it, so a change of the format ends all sessions.
-    #[doc(hidden)]
     pub fn trust_statement(&self, role: &RoleSettings) -> Option<String> {
         let issuer = self.issuer(&role.issuer).filter(|_| !role.disabled)?;
         let conditions: Vec<_> = role
@@ -158,7 +151,6 @@ impl RoleSettings {
     }
 
     /// Whether a claim that the token has fails a condition.
-    #[doc(hidden)]
     pub fn is_ruled_out(&self, claims: &Json) -> bool {
         self.conditions
             .iter()

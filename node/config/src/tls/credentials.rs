@@ -79,7 +79,6 @@ impl Credentials {
     }
 
     /// The first fence that connections with these credentials must pass.
-    #[doc(hidden)]
     pub fn fence(&self) -> Arc<Fence> {
         Arc::clone(&self.fence)
     }
@@ -98,7 +97,6 @@ impl Credentials {
     }
 
     /// Whether the certificate is valid for this DNS name or IP address.
-    #[doc(hidden)]
     pub fn covers(&self, host: &str) -> bool {
         let Ok(name) = ServerName::try_from(host.trim_matches(['[', ']'])) else {
             return false;
@@ -359,7 +357,6 @@ impl PeerTls {
     ///
     /// # Errors
     /// Why the new pair cannot be used; the old one stays in use.
-    #[doc(hidden)]
     pub fn refresh(&self) -> Result<(), TlsError> {
         let _one_at_a_time = self.1.lock().unwrap_or_else(PoisonError::into_inner);
         let current = self.current();

@@ -42,7 +42,6 @@ impl Reloadable<ServerConfig> {
     ///
     /// # Errors
     /// Why the new pair cannot be used; the old one stays in use.
-    #[doc(hidden)]
     pub fn refresh(&self, in_use: &mut Vec<CertificateDer<'static>>) -> Result<Option<u64>, TlsError> {
         let path = served_certificate(&self.files().cert_file);
         let Some(chain) = changed_chain(&path, in_use)? else {

@@ -8,7 +8,6 @@ mod files;
 pub mod identity;
 pub mod listener;
 mod reload;
-#[doc(hidden)]
 pub mod shut_out;
 mod verifier;
 
@@ -27,13 +26,10 @@ pub const DISK_PROTOCOL: &[u8] = b"holdfast-disk/1";
 pub const RENEWAL_PROTOCOL: &[u8] = b"holdfast-renew/1";
 
 /// The ALPN name under which it copies and verifies replicas for the leader.
-#[doc(hidden)]
 pub const WORK_PROTOCOL: &[u8] = b"holdfast-work/1";
 
 /// The ALPN name of the streams on which a node asks another about its problems and directories.
-#[doc(hidden)]
 pub const INSPECT_PROTOCOL: &[u8] = b"holdfast-inspect/1";
 
 /// The ALPN name under which nodes fetch new keys.
-#[doc(hidden)]
 pub const KEYS_PROTOCOL: &[u8] = b"holdfast-keys/1";

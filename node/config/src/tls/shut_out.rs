@@ -19,6 +19,7 @@ pub const FENCE: &str = "held/fence";
 /// Starts a comment in a CA file. Peers and admins distrust the root with the digest that follows.
 pub const REPLACED: &str = "# replaced CA ";
 
+/// The SHA-256 of `bytes`.
 pub fn digest(bytes: &[u8]) -> Digest {
     Digest(Sha256::digest(bytes).into())
 }
@@ -31,10 +32,12 @@ pub fn participant(certificate: &CertificateDer<'_>) -> Option<Participant> {
     })
 }
 
+/// The line that pins a member's public key.
 pub fn pin(member: &Participant) -> String {
     format!("{} {}\n", member.name, member.public_key)
 }
 
+/// Whether `pins` has the line of this member.
 pub fn is_pinned(pins: &str, member: &Participant) -> bool {
     pins.split_inclusive('\n').any(|line| line == pin(member))
 }
@@ -46,6 +49,7 @@ pub fn roots(pem: &str) -> impl Iterator<Item = Digest> {
         .map(|root| digest(&root))
 }
 
+/// Whether the CA file marks the root with this digest as replaced.
 pub fn is_replaced(pem: &str, root: Digest) -> bool {
     pem.contains(&format!("{REPLACED}{root}"))
 }
@@ -111,6 +115,7 @@ impl Fence {
         })
     }
 
+    /// Whether only pinned keys are accepted.
     pub fn is_up(&self) -> bool {
         self.pins.is_some()
     }

@@ -39,7 +39,6 @@ pub enum BackendKind {
 impl BackendKind {
     /// Whether this is a storage service outside the cluster, which needs credentials and whose outages end without
     /// an operator.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_provider(&self) -> bool {
         // No wildcard, so that a new kind must be classified here.

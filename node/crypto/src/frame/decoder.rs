@@ -177,20 +177,17 @@ impl Decoder {
     }
 
     /// The start of the range that [`resume`](Self::resume) would return. All bytes before it are verified.
-    #[doc(hidden)]
     pub fn resume_offset(&self) -> u64 {
         self.map.stored_from(self.next.min(self.map.last_chunk())).start
     }
 
     /// The stored offset at which the chunk at [`resume_offset`](Self::resume_offset) ends.
-    #[doc(hidden)]
     pub fn chunk_end(&self) -> u64 {
         let index = self.next.min(self.map.last_chunk());
         self.map.layout().chunk_offset(index) + self.map.layout().stored_in_chunk(index) as u64
     }
 
     /// Takes back the last `chunks` chunks of an uncompressed blob. Call [`resume`](Self::resume) next.
-    #[doc(hidden)]
     pub fn rewind(&mut self, chunks: u32) {
         self.next = self.next.saturating_sub(chunks).max(self.map.first_chunk());
     }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::KeyFileError;
 
+/// The folder's name.
 pub const FOLDER: &str = "held";
 /// Starts the names of cluster secrets, which sort from the oldest to the newest.
 pub const SECRET: &str = "secret-";

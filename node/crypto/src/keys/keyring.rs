@@ -114,7 +114,6 @@ impl Keyring {
     ///
     /// # Errors
     /// The secret cannot be used here.
-    #[doc(hidden)]
     pub fn named_key(&self, secret: KeyRef, share: Option<&MasterKey>) -> Result<MasterKey, Error> {
         let salt = share.map_or(self.domain.as_bytes().as_slice(), |share| {
             share.expose().as_slice()
@@ -126,7 +125,6 @@ impl Keyring {
     }
 
     /// A keyring with only this key, which is its bucket's active one. `None` unless the key is ready.
-    #[doc(hidden)]
     pub fn with_only(&self, key: KeyRef) -> Option<Self> {
         let Slot::Ready(bucket_key) = self.slots.get(&key)? else {
             return None;

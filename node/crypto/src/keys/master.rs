@@ -26,7 +26,6 @@ pub struct KeyCheck(pub WrappedKey);
 
 impl KeyCheck {
     /// Marks a named key that has no share.
-    #[doc(hidden)]
     pub const NONE: Self = Self(WrappedKey([0; WRAPPED_KEY_LEN]));
 }
 

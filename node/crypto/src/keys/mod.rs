@@ -4,7 +4,6 @@
 //! wrapped in one context cannot be unwrapped in another.
 
 mod contents;
-#[doc(hidden)]
 pub mod held;
 mod key_file;
 mod keyring;

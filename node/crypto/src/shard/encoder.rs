@@ -60,7 +60,6 @@ impl StripeChecksum {
 
 /// The end of one shard.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct ShardEnd {
     /// The bytes after its last block.
     pub tail: Bytes,

@@ -21,7 +21,6 @@ pub use trailer::{SHARD_MAGIC, SHARD_TRAILER_LEN, ShardTrailer};
 
 /// Why shards cannot be encoded or decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ShardError {
     /// The bytes do not end with [`SHARD_MAGIC`].
     #[error("not a shard")]

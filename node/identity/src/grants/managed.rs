@@ -76,7 +76,6 @@ pub fn end_disabled_sessions(user: &mut UserRecord, secret: &ClusterSecret) -> R
 
 impl Grants {
     /// The grants of these settings and of the managed users in `tables`.
-    #[doc(hidden)]
     pub fn with_users(
         settings: &ClusterSettings,
         tables: &impl ReadTables,

@@ -8,7 +8,6 @@ pub mod names;
 pub mod people;
 mod sessions;
 mod simulated;
-#[doc(hidden)]
 pub mod teams;
 mod token;
 

@@ -18,6 +18,8 @@ use raft_types::{BucketId, BucketName, Command, Feature, Outcome};
 
 use super::{Grants, Teams, includes};
 
+/// Why a name cannot be given to a new user or bucket.
+#[allow(missing_docs, reason = "each message describes its variant")]
 #[derive(Debug, thiserror::Error)]
 pub enum NameError {
     #[error("{0}")]

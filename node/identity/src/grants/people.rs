@@ -50,8 +50,10 @@ pub async fn record(
 fn describe(identity: &Identity, roles: Vec<String>) -> PersonRecord {
     let claims = &identity.claims;
     let is_verified = claims["email_verified"] == true || claims["email_verified"] == "true";
-    let mut person = PersonRecord::default();
-    person.display_name = shortened(identity.display_name());
+    let mut person = PersonRecord {
+        display_name: shortened(identity.display_name()),
+        ..PersonRecord::default()
+    };
     person.email.extend(
         claims["email"]
             .as_str()
@@ -134,9 +136,11 @@ mod tests {
 
     /// The new record of a known person whose token matches no role. The role `team` needs the group `staff`.
     fn signed_on_with(claims: Value) -> PersonRecord {
-        let mut known = PersonRecord::default();
-        known.email = "ann@example.com".to_owned();
-        known.roles = vec!["team".to_owned(), "removed".to_owned()];
+        let known = PersonRecord {
+            email: "ann@example.com".to_owned(),
+            roles: vec!["team".to_owned(), "removed".to_owned()],
+            ..PersonRecord::default()
+        };
         let identity = Identity {
             subject: "ann".to_owned(),
             claims,

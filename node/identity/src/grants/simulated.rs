@@ -11,7 +11,6 @@ use super::{Grant, Grants};
 impl Grants {
     /// A caller with the rights of an unlimited key of the user. `record` is `None` for a user whose only rights
     /// follow from its name. Like a role's, the grant is not in `by_key`, so no signature can use it.
-    #[doc(hidden)]
     pub fn simulate_user(&mut self, name: &str, record: Option<&UserRecord>) -> Caller {
         let id = format!("/user/{name}");
         let credential = Arc::new(Credential {

@@ -49,6 +49,7 @@ fn statements(entity: &EntityRecord) -> Vec<Value> {
     texts.flat_map(Policy::json_statements).collect()
 }
 
+/// Whether a policy statement is anything but an Allow.
 pub fn is_deny(statement: &Value) -> bool {
     statement["Effect"] != "Allow"
 }

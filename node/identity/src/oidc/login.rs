@@ -28,13 +28,18 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
 /// A login in progress. The browser keeps it in a sealed cookie, so any node can finish it.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Login {
+    /// Ties the provider's redirect to this browser.
     pub state: String,
+    /// Ties the identity token to this login.
     pub nonce: String,
+    /// The PKCE code verifier.
     pub verifier: String,
+    /// Where the provider sends the browser back to.
     pub redirect_uri: String,
 }
 
 impl Login {
+    /// Starts a login with fresh random values.
     pub fn new(redirect_uri: String) -> Result<Self, OidcError> {
         Ok(Self {
             state: random_text()?,

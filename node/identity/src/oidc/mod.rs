@@ -40,17 +40,22 @@ pub struct Providers(Mutex<HashMap<String, Arc<Provider>>>);
 /// The content of a verified token.
 #[derive(Debug)]
 pub struct Identity {
+    /// The `sub` claim.
     pub subject: String,
+    /// All claims.
     pub claims: Value,
 }
 
 /// The messages can be shown to anyone: they contain no token and no internal address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OidcError {
+    /// The login cannot be checked now.
     #[error("{0}")]
     Unavailable(String),
+    /// The token or the login is rejected.
     #[error("{0}")]
     Invalid(String),
+    /// The token's lifetime has ended.
     #[error("The identity token has expired. Get a new one from the identity provider.")]
     Expired,
 }

@@ -19,6 +19,7 @@ use tokio::net::TcpListener;
 
 pub(super) const DISCOVERY: &str = "/.well-known/openid-configuration";
 
+/// An OIDC provider for tests.
 pub struct TestIssuer {
     pub(super) url: String,
     pub(super) state: Arc<Mutex<State>>,
@@ -39,6 +40,7 @@ pub(super) fn new_key() -> EncodingKey {
 }
 
 impl TestIssuer {
+    /// Serves on a free port of the loopback interface.
     pub async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());

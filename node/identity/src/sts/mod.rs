@@ -15,12 +15,14 @@ use raft_types::{Feature, FeatureLevel};
 use crate::grants::{oidc_settings, people};
 use crate::oidc::{Identity, OidcError, Providers, claimed_issuer};
 
+/// The node's implementation of the STS calls.
 pub struct Sts {
     gateway: Gateway,
     providers: Arc<Providers>,
 }
 
 impl Sts {
+    /// Issues sessions for the users of `gateway`, and for the tokens of `providers`.
     pub fn new(gateway: Gateway, providers: Arc<Providers>) -> Self {
         Self { gateway, providers }
     }

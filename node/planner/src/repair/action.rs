@@ -9,7 +9,6 @@ use super::shards::{length_of, shard_length};
 use super::{Obstacle, Step};
 
 /// One thing to do for a blob that may have shards. Executors match it exhaustively.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// A step that needs no codec. `Verify`, `Clear` and `Copy` may name a shard, which is copied unchanged.
@@ -103,7 +102,6 @@ impl Action {
 
 /// Why a blob does not reach its goal now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Hold {
     /// A reason that applies to replicas and shards alike.
     Obstacle(Obstacle),

@@ -12,7 +12,6 @@ use crate::{FailureDomain, fits_coding};
 
 /// The erasure coding of a storage class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Erasure {
     /// The numbers of data and parity shards.
     pub coding: Coding,
@@ -29,7 +28,6 @@ impl Erasure {
 
 /// How a blob should be stored.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Goal<'a> {
     /// The backends, and the number of replicas while the blob is not encoded.
     pub policy: &'a Policy,
@@ -191,7 +189,6 @@ impl Goals {
     }
 
     /// Limits the goals to restoring redundancy and to emptying the `drained` backends.
-    #[doc(hidden)]
     pub fn keep_files_except_on(&mut self, drained: Vec<BackendId>) {
         self.removable_from = Some(drained);
     }

@@ -51,7 +51,6 @@ pub struct Page {
 
 /// Like [`Page`], with storage classes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Batch {
     /// Blobs that have a next action.
     pub due: Vec<BlobId>,

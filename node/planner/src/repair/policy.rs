@@ -105,7 +105,6 @@ impl Policy {
     }
 
     /// The backend that holds an extra copy of every blob.
-    #[doc(hidden)]
     pub fn offsite(&self) -> Option<&Candidate> {
         self.backends
             .iter()

@@ -12,7 +12,6 @@ const ACTIONS: usize = 4 * limits::REPLICAS;
 
 /// What repair would do for a blob. The lists have the backend and length of each request.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Preview {
     /// The row afterwards, without garbage. New entries have placeholder addresses and checksums.
     pub after: BlobRecord,

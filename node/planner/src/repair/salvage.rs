@@ -29,7 +29,6 @@ pub(super) fn salvage(
 }
 
 /// Whether repair will try to salvage a blob of which only these files remain, none of them sufficient and healthy.
-#[doc(hidden)]
 pub fn may_salvage(files: &[Replica]) -> bool {
     sources(files).is_some()
 }

@@ -237,8 +237,10 @@ fn move_encoding(headers: &mut HeaderMap) {
 
 /// The request that reads the source of a copy, with its conditions, range and customer key.
 fn source_of(request: &Forward, method: Method) -> Forward {
-    let mut source = Forward::default();
-    source.method = method;
+    let mut source = Forward {
+        method,
+        ..Forward::default()
+    };
     if let Some(named) = &request.source {
         (source.bucket, source.key, source.query) =
             (named.bucket.clone(), named.key.clone(), named.query.clone());

@@ -29,7 +29,6 @@ const BUFFER_BYTES: usize = 1 << 20;
 
 /// Why a new incarnation was not started. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum NewLifeError {
     /// The data directory was rejected, or the new incarnation could not be started.
     #[error(transparent)]
@@ -173,7 +172,6 @@ impl Recovery {
     }
 
     /// Checks that a new incarnation may start. Returns the one that an interrupted recovery has started.
-    #[doc(hidden)]
     pub fn completed(&self) -> Result<Option<NewLife>, NewLifeError> {
         self.check_others()?;
         if let Some((backend, later)) = self.later.clone() {
@@ -183,13 +181,11 @@ impl Recovery {
     }
 
     /// What this node's log shows of its history.
-    #[doc(hidden)]
     pub fn log_fingerprints(&self) -> raft::LogFingerprints {
         self.store.log_fingerprints()
     }
 
     /// Prepares the new incarnation, after [`completed`](Self::completed) has found none.
-    #[doc(hidden)]
     pub fn stage(self) -> Result<raft::Rebuilding, NewLifeError> {
         Ok(self.store.stage_recovery(&self.beginning)?)
     }
@@ -199,7 +195,7 @@ impl Recovery {
 #[derive(Debug)]
 pub struct Restore {
     file: PathBuf,
-    #[doc(hidden)]
+    /// The cluster secret that opens the backup.
     pub secret: ClusterSecret,
     /// The cluster and point in time that the backup covers.
     pub about: CopyAbout,
@@ -218,7 +214,6 @@ impl Restore {
     }
 
     /// Like [`check`](Self::check), and warns of a file that a machine could have forged after it was shut out.
-    #[doc(hidden)]
     pub fn check_and_warn(
         local: &NodeConfig,
         file: &Path,
@@ -235,13 +230,11 @@ impl Restore {
     }
 
     /// Its incarnation and last log index.
-    #[doc(hidden)]
     pub fn position(&self) -> (raft_types::IncarnationCounter, u64) {
         (self.about.incarnation.counter, self.about.index)
     }
 
     /// Reads the backup's contents from the start.
-    #[doc(hidden)]
     pub fn copy(&self) -> Result<impl Read, NewLifeError> {
         unseal(&self.file, &self.secret)
     }
@@ -271,6 +264,7 @@ impl Restore {
     }
 }
 
+/// Reads the cluster secret of the incarnation that is being recovered.
 pub fn earlier_secret(local: &NodeConfig) -> Result<ClusterSecret, NewLifeError> {
     secret::of_earlier_incarnation(local).map_err(|source| NewLifeError::Secret {
         path: secret::place(local),
@@ -305,12 +299,14 @@ fn unseal<'a>(
     })
 }
 
+/// Opens the store in the node's data directory.
 pub async fn open(local: &NodeConfig) -> Result<Store, NewLifeError> {
     require_roots_own(&local.data_dir)?;
     node_cluster::ballast::release_if_needed(&local.data_dir);
     open_folder(local, &local.data_dir).await
 }
 
+/// Opens the store at `path` under this node's name.
 pub async fn open_folder(local: &NodeConfig, path: &Path) -> Result<Store, NewLifeError> {
     let options = OpenOptions {
         path: path.to_owned(),

@@ -58,7 +58,6 @@ impl Others {
     ///
     /// # Errors
     /// The certificate of this node cannot be used.
-    #[doc(hidden)]
     pub async fn find(
         store: &Store,
         local: &NodeConfig,

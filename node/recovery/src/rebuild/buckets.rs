@@ -105,6 +105,7 @@ pub(super) fn named(
     Ok(bucket)
 }
 
+/// The keyring contents that a state holds.
 pub fn keys_of(tables: &impl ReadTables) -> Result<KeyringContents, RebuildError> {
     let identity = queries::identity(tables)?.ok_or(RebuildError::Lost("the identity"))?;
     read_contents(tables, &identity).map_err(|error| RebuildError::Keys(chain(&error)))

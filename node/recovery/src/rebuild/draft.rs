@@ -20,10 +20,12 @@ use super::{RebuildError, Remains};
 pub struct Draft(Rebuilding);
 
 impl Draft {
+    /// Wraps a staged incarnation.
     pub fn new(rebuilding: Rebuilding) -> Self {
         Self(rebuilding)
     }
 
+    /// The state so far.
     pub fn view(&self) -> View {
         self.0.view()
     }
@@ -45,6 +47,7 @@ impl Draft {
         self.apply(RecoveryStep::Adopt(step), what)
     }
 
+    /// Applies a step. A rejection becomes an error that names `what`.
     pub fn apply(&mut self, step: RecoveryStep, what: impl Display) -> Result<(), RebuildError> {
         self.try_step(step)?.map_err(|rejection| RebuildError::Rejected {
             what: what.to_string(),
@@ -177,6 +180,7 @@ impl Draft {
         self.apply(RecoveryStep::RemoveBackend(backend), "a removed backend")
     }
 
+    /// Makes the draft the node's state.
     pub fn commit(self) -> Result<NewLife, RebuildError> {
         Ok(self.0.commit()?)
     }

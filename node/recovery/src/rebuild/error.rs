@@ -7,6 +7,7 @@ use raft_types::{BackendName, ClusterId, InvalidName, Rejection};
 use crate::incarnation::NewLifeError;
 
 /// A rebuild failure. Nothing on a backend was changed, and the command may be run again.
+#[allow(missing_docs, reason = "each message describes its variant")]
 #[derive(Debug, thiserror::Error)]
 pub enum RebuildError {
     #[error(transparent)]

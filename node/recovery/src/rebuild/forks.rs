@@ -23,6 +23,7 @@ pub(crate) type Rank = (u64, u64);
 pub struct Forks(BTreeSet<u64>);
 
 impl Forks {
+    /// Records that `incarnation` has two histories.
     pub fn add(&mut self, incarnation: IncarnationCounter) {
         self.0.insert(incarnation.0.into());
     }

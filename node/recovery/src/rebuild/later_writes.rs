@@ -13,6 +13,7 @@ use raft_types::{BucketId, Command, ObjectKey, Proposal};
 use super::RebuildError;
 use super::draft::Draft;
 
+/// A version to report, with its finding.
 pub struct LaterWrite {
     bucket: BucketId,
     key: ObjectKey,

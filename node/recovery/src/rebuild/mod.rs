@@ -115,13 +115,16 @@ pub struct Progress {
 /// A rebuild that is committed.
 #[derive(Debug)]
 pub struct Rebuilt {
+    /// The incarnation that the rebuild has started.
     pub incarnation: NewLife,
+    /// What the rebuild found.
     pub summary: Summary,
 }
 
 /// The outcome of a rebuild.
 #[derive(Debug)]
 pub struct Summary {
+    /// The rebuild's record in the new state.
     pub record: RebuildRecord,
     /// Versions that were brought back and delete markers that were removed, given an earlier state.
     pub undeleted: Option<u64>,
@@ -142,7 +145,9 @@ pub struct Rebuild<'a> {
     pub(crate) remains: &'a Remains,
     /// Locates the originals of imports. Without it they are assumed to exist.
     pub(crate) config: Option<&'a Config>,
+    /// Obtains the master keys.
     pub master: LoadMaster<'a>,
+    /// The encryption mode from the node's configuration file.
     pub encryption: EncryptionMode,
     /// The replication factor from the node's configuration file.
     pub factor: u32,
@@ -152,6 +157,7 @@ pub struct Rebuild<'a> {
     pub(crate) open_settings: OpenSettings<'a>,
     /// The backends that the file names, read or not.
     pub configured: BTreeSet<BackendName>,
+    /// The operator's options.
     pub choices: &'a Choices,
     /// An earlier state, whose objects are brought back if they were deleted since.
     pub earlier: Option<View>,
@@ -161,8 +167,10 @@ pub struct Rebuild<'a> {
     pub last_change: Option<MillisUtc>,
     /// Where peers reach this node.
     pub address: String,
+    /// Receives progress reports.
     pub progress: &'a dyn Fn(Progress),
     pub(crate) warn: &'a dyn Fn(String),
+    /// Changes the finished draft before it is committed.
     pub amend: Amend<'a>,
 }
 

@@ -17,13 +17,17 @@ use crate::rebuild::{Choices, Forks, Progress, Rebuild, RebuildError, Rebuilt, R
 
 /// The caller's part in a rebuild.
 pub struct Hooks<'a> {
+    /// Receives progress reports.
     pub progress: &'a dyn Fn(Progress),
+    /// Receives warnings for the operator.
     pub warn: &'a dyn Fn(String),
+    /// Changes the finished draft before it is committed.
     pub amend: super::Amend<'a>,
 }
 
 /// The states that a rebuild starts from.
 pub struct StartingStates<'a> {
+    /// The backup to rebuild on top of, if any.
     pub backup: Option<&'a Restore>,
     /// The state whose objects are brought back if they were deleted since.
     pub earlier: Option<View>,

@@ -16,6 +16,7 @@ use super::{LoadMaster, RebuildError, Source};
 /// Backends of one cluster.
 #[derive(Debug)]
 pub struct Remains {
+    /// The cluster that they belong to.
     pub cluster: ClusterId,
     /// The newest incarnation that has used any of the backends.
     incarnation: Incarnation,

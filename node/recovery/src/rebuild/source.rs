@@ -32,9 +32,13 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// A backend whose identity has been read.
 #[derive(Debug)]
 pub struct Source {
+    /// The opened backend.
     pub backend: Arc<dyn Backend>,
+    /// The name of its kind, as its record stores it.
     pub kind: &'static str,
+    /// The prefix of its keys.
     pub prefix: KeyPrefix,
+    /// The identity object that it holds.
     pub identity: Identity,
 }
 
@@ -45,6 +49,7 @@ pub struct Pages<'a> {
 }
 
 impl Source {
+    /// Opens a configured backend and reads its identity.
     pub async fn open(
         config: &Config,
         settings: &BackendSettings,
@@ -119,10 +124,12 @@ impl Source {
         })
     }
 
+    /// The backend's name.
     pub fn name(&self) -> &BackendName {
         self.backend.name()
     }
 
+    /// Lists the objects under `prefix`, page by page.
     pub fn list(&self, prefix: KeyPrefix) -> Pages<'_> {
         Pages {
             source: self,
@@ -145,6 +152,7 @@ impl Source {
 }
 
 impl Pages<'_> {
+    /// The next page, or `None` after the last.
     pub async fn next(&mut self) -> Result<Option<Vec<Entry>>, RebuildError> {
         let Some(request) = self.next.take() else {
             return Ok(None);

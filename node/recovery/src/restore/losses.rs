@@ -26,6 +26,7 @@ use crate::rebuild::{RebuildError, keys_of};
 
 type Cause = &'static str;
 
+/// A version or an upload that a restore cannot return.
 pub struct Loss {
     bucket: BucketName,
     key: ObjectKey,
@@ -34,16 +35,21 @@ pub struct Loss {
     cause: Cause,
 }
 
+/// How much of a backup can be restored.
 #[derive(Clone, Copy, Default)]
 pub struct Totals {
+    /// Versions that can be read after the restore.
     pub restorable: u64,
+    /// Versions that cannot.
     pub lost_versions: u64,
+    /// Multipart uploads that are lost.
     pub lost_uploads: u64,
     /// Bucket keys that the configured master keys do not open. A node is not ready while there are any.
     pub locked_keys: usize,
 }
 
 impl Loss {
+    /// The same loss with another cause.
     pub fn because(self, cause: Cause) -> Self {
         Self { cause, ..self }
     }

@@ -34,7 +34,9 @@ use crate::rebuild::{Forks, Source, history, named_keys};
 
 /// Receives findings as they are made.
 pub struct Report<'a> {
+    /// Receives warnings for the operator.
     pub warn: &'a dyn Fn(String),
+    /// Receives each version or upload that cannot be restored.
     pub lost: &'a dyn Fn(Loss),
     /// Receives the description of a write that only its footer shows.
     pub left_out: &'a dyn Fn(String),
@@ -42,7 +44,9 @@ pub struct Report<'a> {
 
 /// Dropping it leaves the store empty.
 pub struct Staged {
+    /// The restored state.
     pub draft: Draft,
+    /// How much of it is available.
     pub totals: Totals,
     /// Replicas that were found where the backup has none.
     pub moved: u64,
@@ -147,6 +151,7 @@ impl Staged {
         Ok(())
     }
 
+    /// Makes the restored state the node's state.
     pub fn commit(self) -> Result<NewLife, RebuildError> {
         self.draft.commit()
     }

@@ -84,6 +84,7 @@ pub struct LaterStates {
     pub origin: Option<Lineage>,
     /// The metadata that the recovery replaces.
     pub own: Option<Fetched>,
+    /// The states from backups.
     pub backups: Vec<Fetched>,
     /// The metadata that earlier recoveries have moved aside.
     pub replaced: Vec<Fetched>,
@@ -100,6 +101,7 @@ pub struct AccessReport {
     pub revoked: BTreeSet<String>,
     /// The credentials and rules that still give access, although they may have been revoked.
     pub valid: BTreeSet<String>,
+    /// Warnings for the operator.
     pub warnings: BTreeSet<String>,
 }
 
@@ -171,6 +173,7 @@ impl LaterStates {
             .any(|later| lineage.is_continued_by(later)))
     }
 
+    /// Reads the metadata that earlier recoveries have moved aside.
     pub async fn add_replaced(&mut self, config: &Config) {
         self.replaced = replaced_folders(&config.node).await;
     }

@@ -12,7 +12,6 @@ thread_local! {
 
 /// Dates a response by the clock that checks signatures, because SDKs sign their next request with this time.
 /// hyper's own date stays in the future after the clock is set back.
-#[doc(hidden)]
 pub fn set_date(headers: &mut HeaderMap) {
     let now = raft_time::since_epoch().as_secs();
     LAST.with_borrow_mut(|last| {

@@ -61,7 +61,6 @@ pub struct PeerPortPolicy;
 
 /// A stream of another node.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct PeerCall {
     /// The ALPN name; `None` for Raft.
     pub protocol: Option<Vec<u8>>,

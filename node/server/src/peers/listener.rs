@@ -35,7 +35,6 @@ const WAITING_STREAMS: usize = 16;
 const NOTICE_EVERY: Duration = Duration::from_secs(10);
 
 /// The first byte from a machine that has an invitation instead of a certificate. No TLS record starts with it.
-#[doc(hidden)]
 pub const INVITED: u8 = 0xF1;
 
 /// Bounds of what has not proven who it is.
@@ -81,7 +80,6 @@ impl<D: CertPolicy> ProvenListener<D> {
     }
 
     /// Like [`start`](Self::start), but passes connections that start with [`INVITED`] to `invited`, unauthenticated.
-    #[doc(hidden)]
     #[must_use]
     pub fn start_with_invited(
         listener: Listener,

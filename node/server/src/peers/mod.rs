@@ -30,7 +30,6 @@ mod tests;
 
 pub use accepted::Accepted;
 pub use admin::{AdminCredentials, AdminFiles};
-#[doc(hidden)]
 pub use cert_policy::AdminPortPolicy;
 pub use cert_policy::{AdminCertPolicy, CertPolicy, PeerCall, PeerCertPolicy, PeerPortPolicy};
 pub use dial::{Dialer, dial_as_admin, is_listening};

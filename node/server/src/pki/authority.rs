@@ -136,7 +136,6 @@ impl Authority {
     }
 
     /// Like [`renew`](Self::renew), as of `now`.
-    #[doc(hidden)]
     pub fn renew_at(
         &self,
         name: NodeName,
@@ -184,7 +183,6 @@ impl Authority {
     }
 
     /// Renews an admin's certificate (DER) for its own duration. It starts now, or each renewal would lengthen it.
-    #[doc(hidden)]
     pub fn reissue_admin(&self, name: AdminName, certificate: &[u8]) -> Result<String, PkiError> {
         let parsed = parse(certificate)?;
         let Validity { from, until } = validity_of(&parsed)?;
@@ -197,7 +195,6 @@ impl Authority {
     }
 
     /// Whether this authority has signed a certificate (DER), which may have expired.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_issued(&self, certificate: &[u8]) -> bool {
         let der = self.issuer.key().subject_public_key_info();
@@ -208,7 +205,6 @@ impl Authority {
     }
 
     /// Whether a renewed certificate ends later than the current one, or has another issuer. Both are in DER.
-    #[doc(hidden)]
     pub fn supersedes(renewed: &[u8], current: &[u8]) -> Result<bool, PkiError> {
         let renewed = parse(renewed)?;
         let current = parse(current)?;

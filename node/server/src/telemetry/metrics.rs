@@ -17,7 +17,6 @@ pub(crate) const UPKEEP: Duration = Duration::from_secs(5);
 static INSTALLED: OnceLock<Metrics> = OnceLock::new();
 
 /// The metrics of the process as text; empty if it records none.
-#[doc(hidden)]
 pub fn rendered_metrics() -> String {
     INSTALLED.get().map(Metrics::render).unwrap_or_default()
 }

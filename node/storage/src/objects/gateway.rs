@@ -78,7 +78,6 @@ pub struct Gateway {
     pub parts: Arc<GatewayParts>,
     pub targets: Arc<Targets>,
     /// Set once the admin service runs.
-    #[doc(hidden)]
     pub site_handler: Arc<OnceLock<Weak<dyn super::sites::site_handler::SiteHandler>>>,
     pub(super) owners: Arc<Owners>,
     pub(super) documents: Arc<DocumentCache>,

@@ -293,7 +293,6 @@ impl Backends {
     }
 
     /// Sets how many machines and zones a write must reach.
-    #[doc(hidden)]
     pub fn set_min_spread(&self, spread: MinSpread) {
         self.min_spread.store(Arc::new(spread));
     }

@@ -113,20 +113,17 @@ impl Backends {
     }
 
     /// Applies `server.extra_requests`.
-    #[doc(hidden)]
     pub fn set_extra_requests(&self, is_on: bool) {
         self.extra_requests.is_off.store(!is_on, Ordering::Relaxed);
     }
 
     /// Records the `server.backend_timeout` of the adapters, which the blobs of a cut body must stay well within.
-    #[doc(hidden)]
     pub fn set_backend_timeout(&self, timeout: Duration) {
         *self.extra_requests.backend_timeout.lock() = Some(timeout);
     }
 
     /// Lets small objects take the paths of large ones. `unit` replaces one MiB in the default sizes.
     #[cfg(any(test, feature = "testing"))]
-    #[doc(hidden)]
     pub fn scale_extra_sizes(&self, unit: u64) {
         let default = ExtraSizes::default();
         let scaled = |size: u64| size / MIB * unit;

@@ -156,7 +156,6 @@ pub(crate) fn obstacle(
 
 /// Makes the leader try a bucket's destination now, and compare it. Unlike `jobs run`, this leaves other
 /// buckets and the last quarter of budgets alone.
-#[doc(hidden)]
 pub fn wake_command(bucket: BucketId) -> Command {
     JobRow::Comparisons(bucket).control(JobChange::Run)
 }

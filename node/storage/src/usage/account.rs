@@ -265,7 +265,6 @@ impl Account {
     }
 
     /// Whether a budget is too far spent for `cost`. Unlike [`affords`](Self::affords), this notes no refusal.
-    #[doc(hidden)]
     pub fn is_spent_for(&self, cost: Counts) -> bool {
         let settings = self.settings();
         if settings.budgets.is_empty() {
@@ -292,13 +291,11 @@ impl Account {
     }
 
     /// What is left of all budgets.
-    #[doc(hidden)]
     pub fn left(&self) -> BudgetLeft {
         self.left_of(|_| true, Counts::default())
     }
 
     /// What a request would leave of the budgets that it draws on. Cheap enough for every read.
-    #[doc(hidden)]
     pub fn left_after(&self, cost: Counts) -> BudgetLeft {
         self.left_of(|limit| limit.used(&cost) > 0, cost)
     }

@@ -11,8 +11,6 @@ const LAST_QUARTER: f64 = 0.25;
 pub(super) const LEAD_MS: u64 = 86_400_000;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct BudgetLeft {
     /// The unspent part of the fullest budget, from 0 to 1.
     pub fraction: f64,

@@ -84,11 +84,8 @@ use crate::{queries, rows};
 use context::{Context, Moment};
 use stop::{Broken, Stop};
 
-#[doc(hidden)]
 pub use recovery::{RecoveryStep, recover};
-#[doc(hidden)]
 pub use revocation::Revocation;
-#[doc(hidden)]
 pub use undelete::Undelete;
 
 /// Where a command stands in history.
@@ -108,7 +105,6 @@ pub struct EntryContext {
 /// entries, may go through one transaction.
 ///
 /// An error means that the node must stop. The transaction is then not to be written.
-#[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 pub fn apply_command<T: ReadTables>(
     transaction: &mut Transaction<'_, T>,
     at: &EntryContext,
@@ -134,7 +130,6 @@ pub fn apply_command<T: ReadTables>(
             unnumbered(transaction, &moment, |context| member::change(context, change))?
         }
         Proposal::Numbered(command) => numbered::apply(transaction, &moment, command)?,
-        _ => unreachable!("clippy checks that every proposal has an arm"),
     })
 }
 

@@ -146,7 +146,6 @@ fn settle<T: ReadTables>(
     Ok(Outcome::Cancelled)
 }
 
-#[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
 fn dispatch<T: ReadTables>(
     context: &mut Context<'_, '_, T>,
     seq: u64,
@@ -275,7 +274,6 @@ fn dispatch<T: ReadTables>(
         Command::BeginBackup(_) => backup::begin(context),
         Command::CompleteBackup(command) => backup::complete(context, command),
         Command::RaiseFeatureLevel(command) => cluster::raise_feature_level(context, &command),
-        _ => unreachable!("clippy checks that every command has an arm"),
     }
 }
 

@@ -25,7 +25,6 @@ use crate::{RecoveryHold, queries};
 
 /// One change of a staged state.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum RecoveryStep {
     /// Like the proposal, but needs no rebuild in progress.
     Adopt(Adopt),
@@ -64,10 +63,8 @@ pub enum RecoveryStep {
     /// Like the command, but `Expire` may shorten any window.
     History(Box<ChangeHistory>),
     /// Stores the record of a named key.
-    #[doc(hidden)]
     NamedKey(KeyName, Box<NamedKeyRecord>),
     /// Adds an object to those that a transfer has skipped.
-    #[doc(hidden)]
     Skip(TransferKey, SkippedRecord),
 }
 

@@ -22,7 +22,6 @@ use crate::{ReadTables, history};
 
 /// A row that takes access away.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Revocation {
     /// Replaces a managed user.
     User(PrincipalName, UserRecord),
@@ -39,25 +38,18 @@ pub enum Revocation {
     /// Deletes a join token.
     Token(TokenId),
     /// Records a notification, replication or website document as dropped, and deletes it if it exists.
-    #[doc(hidden)]
     Rules(BucketId, DocumentKind),
     /// Replaces a bucket's replication role and user.
-    #[doc(hidden)]
     Role(BucketId, Option<Role>, Option<PrincipalName>),
     /// Frees a website's host name.
-    #[doc(hidden)]
     Host(String),
     /// Revokes a credential.
-    #[doc(hidden)]
     Credential(RevokedKey, RevokedRecord),
     /// Replaces or deletes a group, a named policy, or what a user has of them.
-    #[doc(hidden)]
     Entity(EntityKey, Option<EntityRecord>),
     /// Replaces or ends the site pair.
-    #[doc(hidden)]
     Pair(Option<Box<PairRecord>>),
     /// Records which configuration file the keys in the settings came from.
-    #[doc(hidden)]
     AcceptedFile(SettingsFile),
 }
 

@@ -25,7 +25,6 @@ use crate::port::ReadTables;
 
 /// A row to put back.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Undelete {
     /// A bucket whose id and name are free. Repeat it while the outcome is an unfinished `Released`.
     Bucket(BucketId, BucketRecord, Vec<BucketDocument>),

@@ -9,11 +9,13 @@ use raft_types::records::{BlobRecord, Coding, ReplicaState};
 /// Leaves out the shard indexes, so that blobs on the same backends have equal layouts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Layout {
+    /// The backends that have a whole replica.
     pub whole: Vec<BackendId>,
     /// The codings that have enough shards to recover the blob.
     pub codings: Vec<CodedShards>,
 }
 
+/// The sound shards of one erasure coding of a blob.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CodedShards {
     /// The fewest shards that [`BlobRecord::is_recoverable`] accepts.
@@ -42,6 +44,7 @@ impl CodedShards {
 }
 
 impl Layout {
+    /// The layout of a blob's present replicas and shards.
     pub fn of(record: &BlobRecord) -> Self {
         let mut layout = Self::default();
         let mut shards = BTreeMap::<Coding, BTreeMap<u8, Vec<BackendId>>>::new();
@@ -65,10 +68,12 @@ impl Layout {
         layout
     }
 
+    /// Whether `backend` has a whole replica. Shards do not count.
     pub fn has_replica_on(&self, backend: BackendId) -> bool {
         self.whole.contains(&backend)
     }
 
+    /// A layout of whole replicas only.
     pub fn replicated(whole: Vec<BackendId>) -> Self {
         Self {
             whole,

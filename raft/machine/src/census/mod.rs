@@ -26,24 +26,33 @@ const MISSING_WORK: &[u8] = &[Table::Work.number(), WorkKind::Missing.number()];
 /// Sums wrap around, so a difference can be negative. Neither map has an entry that is zero.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Census {
+    /// The totals of the blobs in each placement.
     pub placements: BTreeMap<Placement, Totals>,
     /// The number of pending attempts of each blob. Their epochs decide whether the upload is still running.
     pub pending: BTreeMap<BlobId, u64>,
 }
 
+/// The properties by which the census groups blobs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Placement {
+    /// The bucket that the blobs belong to.
     pub bucket: BucketId,
+    /// The storage classes of the blobs.
     pub classes: ClassSet,
+    /// Where the blobs are stored.
     pub layout: Layout,
 }
 
+/// The number and size of a group of blobs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
+    /// All blobs of the group.
     pub blobs: u64,
     /// Blobs that are stored only as shards.
     pub coded_blobs: u64,
+    /// Their size as clients see it.
     pub logical_bytes: u64,
+    /// Their size in the stored form.
     pub stored_bytes: u64,
 }
 
@@ -124,10 +133,12 @@ impl Census {
         Ok(difference)
     }
 
+    /// Whether it counts no blob and no attempt.
     pub fn is_empty(&self) -> bool {
         self.placements.is_empty() && self.pending.is_empty()
     }
 
+    /// Adds a difference between two states.
     pub fn merge(&mut self, difference: Self) {
         for (placement, totals) in difference.placements {
             update(&mut self.placements, placement, |sum| {

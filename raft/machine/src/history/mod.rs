@@ -19,7 +19,6 @@ use crate::fault::Fault;
 use crate::port::{Cursor, ReadTables};
 use crate::rows;
 
-#[doc(hidden)]
 pub use noncurrent::{live_noncurrent, removed_noncurrent};
 pub use rewind::needs_merge;
 pub use site_window::{needs_site_window, site_window_end};
@@ -38,7 +37,6 @@ pub fn record(tables: &impl ReadTables, bucket: BucketId) -> Result<HistoryRecor
 }
 
 /// The logical bytes that a history retains: its removed versions, and the open uploads of a deleted bucket.
-#[doc(hidden)]
 pub fn retained_bytes(
     tables: &impl ReadTables,
     bucket: BucketId,
@@ -123,7 +121,6 @@ pub fn position_at(
 
 /// The oldest known position that a history has; `None` if it is off. Unlike [`position_at`], it can lie within the
 /// second in which the history was cut, and it lacks some versions if the history is partly evicted.
-#[doc(hidden)]
 pub fn oldest_position(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<VersionId>, Fault> {
     let history = record(tables, bucket)?;
     let first_second = MillisUtc(history.intact_from().0.next_multiple_of(1000));

@@ -5,7 +5,6 @@ use raft_types::{Command, Feature, Outcome, Rejection};
 use super::{Model, No, malformed};
 
 impl Model {
-    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub(super) fn perform(&mut self, seq: u64, floor: u64, command: &Command) -> Result<Outcome, No> {
         if self.waits_for_rebuild(command) {
             return Err(Rejection::RebuildPending.into());
@@ -115,7 +114,6 @@ impl Model {
             | Command::PutUser(_)
             | Command::PutEntity(_)
             | Command::ReportUsage(_) => malformed("the command is not modelled"),
-            _ => unreachable!("clippy checks that every command has an arm"),
         }
     }
 }

@@ -23,7 +23,6 @@ impl Model {
     }
 
     /// The SHA-256 of what an edit replaces. A missing bucket or version has empty settings.
-    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub(super) fn replaced_revision(&self, edit: &Edit) -> Digest {
         let content: Vec<u8> = match edit {
             Edit::Bucket(command) => self.replaced_configuration(command),
@@ -32,7 +31,6 @@ impl Model {
                 bucket.map_or("", |bucket| bucket.owner.as_str()).into()
             }
             Edit::Object(command) => self.restoring_change(command).encode().to_vec(),
-            _ => unreachable!("clippy checks that every edit has an arm"),
         };
         Digest(Sha256::digest(content).into())
     }

@@ -320,7 +320,6 @@ impl Model {
                     .unwrap_or_else(Outcome::Rejected)
             }
             Proposal::Numbered(numbered) => self.numbered(at, numbered),
-            _ => unreachable!("the proposal is not modelled"),
         }
     }
 

@@ -47,7 +47,6 @@ pub fn buckets_after(
 }
 
 /// All buckets by name, then the deleted ones that can be restored. Names can repeat.
-#[doc(hidden)]
 pub fn live_and_deleted_buckets(tables: &impl ReadTables) -> Result<Vec<(BucketId, BucketRecord)>, Fault> {
     let mut buckets = buckets_after(tables, None, usize::MAX)?;
     buckets.extend(crate::history::deleted_buckets(tables)?);

@@ -20,7 +20,6 @@ pub fn bucket_documents(tables: &impl ReadTables, bucket: BucketId) -> Result<Ve
 }
 
 /// A bucket's notification, replication or website document.
-#[doc(hidden)]
 pub fn document(
     tables: &impl ReadTables,
     bucket: BucketId,
@@ -30,7 +29,6 @@ pub fn document(
 }
 
 /// The documents of one such kind in all buckets. The revision of `documents` tells when they change.
-#[doc(hidden)]
 pub fn documents_of_kind(
     tables: &impl ReadTables,
     kind: DocumentKind,
@@ -48,7 +46,6 @@ pub fn documents_of_kind(
 }
 
 /// The documents that a live or restorable bucket has lost. Below feature level 8, a live bucket reports none.
-#[doc(hidden)]
 pub fn dropped_documents(tables: &impl ReadTables, bucket: BucketId) -> Result<DroppedDocuments, Fault> {
     if let Some(recorded) = rows::get(tables, &DroppedDocumentsKey { bucket })? {
         return Ok(recorded);
@@ -62,13 +59,11 @@ pub fn dropped_documents(tables: &impl ReadTables, bucket: BucketId) -> Result<D
 }
 
 /// The bucket that a custom host name is assigned to. It may have been deleted.
-#[doc(hidden)]
 pub fn website_host(tables: &impl ReadTables, host: String) -> Result<Option<BucketId>, Fault> {
     Ok(rows::get(tables, &WebsiteHostKey { host })?.map(|row| row.bucket))
 }
 
 /// All custom host names, with their buckets.
-#[doc(hidden)]
 pub fn website_hosts(tables: &impl ReadTables) -> Result<Vec<(String, BucketId)>, Fault> {
     let rows =
         rows::page::<WebsiteHostKey>(tables, &KeyRange::of_table(Table::WebsiteHosts), None, usize::MAX)?;

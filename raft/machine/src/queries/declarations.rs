@@ -16,7 +16,6 @@ pub fn declaration(tables: &impl ReadTables, bucket: BucketId) -> Result<Declara
 }
 
 /// Whether a command would change something that the settings declare. Repeating a declared value is no change.
-#[doc(hidden)]
 pub fn conflicts_with_declaration(tables: &impl ReadTables, command: &Command) -> Result<bool, Fault> {
     match command {
         Command::SetVersioning(set) => {

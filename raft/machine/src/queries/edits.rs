@@ -14,13 +14,11 @@ use crate::port::ReadTables;
 use crate::rows;
 
 /// The revision of a setting with this content; see [`Edit`].
-#[doc(hidden)]
 pub fn revision_of(content: impl AsRef<[u8]>) -> Digest {
     Digest(Sha256::digest(content).into())
 }
 
 /// The revision of what an edit would replace.
-#[doc(hidden)]
 pub fn replaced_revision(tables: &impl ReadTables, edit: &Edit) -> Result<Digest, Fault> {
     Ok(match edit {
         Edit::Bucket(command) => revision_of(replaced_configuration(tables, command)?),
@@ -29,12 +27,10 @@ pub fn replaced_revision(tables: &impl ReadTables, edit: &Edit) -> Result<Digest
             revision_of(record.as_ref().map_or("", |record| record.owner.as_str()))
         }
         Edit::Object(command) => revision_of(replaced_attribute(tables, command)?.encode()),
-        _ => revision_of(""),
     })
 }
 
 /// The command for an edit of revision `seen`, or `None` if that is outdated. Below level 7 this is the only check.
-#[doc(hidden)]
 pub fn if_unchanged(tables: &impl ReadTables, seen: Digest, edit: Edit) -> Result<Option<Command>, Fault> {
     if replaced_revision(tables, &edit)? != seen {
         return Ok(None);

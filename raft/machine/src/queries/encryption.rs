@@ -58,13 +58,11 @@ pub fn unused_keys(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<
 }
 
 /// Whether a named key wraps this row, instead of the master key. The row's `master` is then the key's name.
-#[doc(hidden)]
 pub fn is_under_named_key(key: &KeyVersionKey) -> bool {
     key.bucket != SECRETS && base_of(key.version).is_some()
 }
 
 /// Like [`bucket_keys`], including the rows under named keys.
-#[doc(hidden)]
 pub fn key_rows(
     tables: &impl ReadTables,
     bucket: Option<BucketId>,

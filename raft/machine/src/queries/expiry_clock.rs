@@ -9,7 +9,6 @@ use crate::job_rows;
 use crate::port::ReadTables;
 
 /// The expiry clock as last saved.
-#[doc(hidden)]
 pub fn expiry_clock(tables: &impl ReadTables) -> Result<Option<MillisUtc>, Fault> {
     let bytes = job_rows::read(tables, JobRow::ExpiryClock, |value| {
         <[u8; 8]>::try_from(&value[..])
@@ -18,7 +17,6 @@ pub fn expiry_clock(tables: &impl ReadTables) -> Result<Option<MillisUtc>, Fault
 }
 
 /// The time by which an entry stamped `now` prunes old rows.
-#[doc(hidden)]
 pub fn pruning_time(tables: &impl ReadTables, now: MillisUtc) -> Result<MillisUtc, Fault> {
     if !has_feature(tables, Feature::ExpiryClock)? {
         return Ok(now);

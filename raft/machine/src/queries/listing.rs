@@ -143,7 +143,6 @@ fn start_after(last: &ListEntry) -> ListStart {
 }
 
 /// Like [`list_objects`], for the bucket at a position. It also reads the keys that did not exist then.
-#[doc(hidden)]
 pub fn list_objects_at(
     tables: &impl ReadTables,
     query: &ListQuery,

@@ -75,7 +75,6 @@ pub fn losses(
 }
 
 /// Like [`losses`], followed by the removed versions, which are named by id even if they were `null`.
-#[doc(hidden)]
 pub fn losses_with_history(
     tables: &impl ReadTables,
     gone: &[BackendId],

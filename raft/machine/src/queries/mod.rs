@@ -77,7 +77,6 @@ pub use users::{
 pub use versions_listing::{VersionListEntry, VersionPage, VersionStart, VersionsQuery, list_versions};
 
 pub use crate::clock::clock;
-#[doc(hidden)]
 pub use crate::clock::clock_rewind;
 
 #[cfg(test)]

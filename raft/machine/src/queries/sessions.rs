@@ -23,7 +23,6 @@ pub fn sessions(tables: &impl ReadTables) -> Result<Vec<(SessionId, SessionRecor
 }
 
 /// The stored outcome of a number that is not settled.
-#[doc(hidden)]
 pub fn stored_outcome(
     tables: &impl ReadTables,
     session: SessionId,

@@ -164,7 +164,6 @@ pub fn skipped(
 }
 
 /// Like [`skipped`], with the records of earlier runs that no later run has overwritten.
-#[doc(hidden)]
 pub fn skipped_in_any_run(tables: &impl ReadTables, key: &TransferKey) -> Result<Vec<SkippedRecord>, Fault> {
     let keys = (0..limits::SKIPPED_LISTED).map(|number| SkippedKey {
         bucket: key.bucket,

@@ -28,13 +28,11 @@ pub fn users(tables: &impl ReadTables) -> Result<Vec<(PrincipalName, UserRecord)
 }
 
 /// A person who has signed on.
-#[doc(hidden)]
 pub fn person(tables: &impl ReadTables, name: &PrincipalName) -> Result<Option<PersonRecord>, Fault> {
     rows::get(tables, &PersonKey { name: name.clone() })
 }
 
 /// All people who have signed on, in the order of their user names.
-#[doc(hidden)]
 pub fn people(tables: &impl ReadTables) -> Result<Vec<(PrincipalName, PersonRecord)>, Fault> {
     let rows = rows::page::<PersonKey>(tables, &KeyRange::of_table(PersonKey::TABLE), None, usize::MAX)?;
     Ok(rows.into_iter().map(|(key, person)| (key.name, person)).collect())
@@ -99,7 +97,6 @@ pub fn object_grantees(tables: &impl ReadTables) -> Result<BTreeMap<String, (Buc
 }
 
 /// Whether a live or removed version, or an upload, has a key with this prefix.
-#[doc(hidden)]
 pub fn is_prefix_used(tables: &impl ReadTables, bucket: BucketId, prefix: &[u8]) -> Result<bool, Fault> {
     Ok(
         has_row::<CurrentKey>(tables, &CurrentKey::with_prefix(bucket, prefix))?
@@ -114,14 +111,12 @@ fn has_row<K: RowKey>(tables: &impl ReadTables, range: &KeyRange) -> Result<bool
 }
 
 /// The console sessions that were logged out.
-#[doc(hidden)]
 pub fn logouts(tables: &impl ReadTables) -> Result<Vec<LogoutKey>, Fault> {
     let rows = rows::page(tables, &KeyRange::of_table(Table::Logouts), None, usize::MAX)?;
     Ok(rows.into_iter().map(|(key, _)| key).collect())
 }
 
 /// The names of all deleted users and buckets.
-#[doc(hidden)]
 pub fn former_names(tables: &impl ReadTables) -> Result<Vec<(FormerNameKey, FormerNameRecord)>, Fault> {
     rows::page(tables, &KeyRange::of_table(Table::FormerNames), None, usize::MAX)
 }

@@ -51,7 +51,6 @@ const HOT: &[Table] = &[
 const HOT_ROWS_KEPT: usize = 2048;
 
 /// Frequently read rows, carried from one transaction to the next.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct HotRows(HashMap<Bytes, Option<Bytes>>);
 
@@ -71,7 +70,6 @@ impl<'t, T: ReadTables> Transaction<'t, T> {
     }
 
     /// Like [`Transaction::new`]. The last change to `base` must be the transaction that `hot` was taken from.
-    #[doc(hidden)]
     pub fn with_hot_rows(base: &'t T, hot: HotRows) -> Self {
         Transaction {
             base,
@@ -98,7 +96,6 @@ impl<'t, T: ReadTables> Transaction<'t, T> {
     }
 
     /// Takes the cached rows, as they will be after this transaction's writes. Call it after the last command.
-    #[doc(hidden)]
     pub fn take_hot_rows(&mut self) -> HotRows {
         let mut hot = self.hot.take();
         if hot.len() > HOT_ROWS_KEPT {

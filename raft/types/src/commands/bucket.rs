@@ -33,7 +33,6 @@ record! {
 
 record! {
     /// Gives a bucket another owner.
-    #[non_exhaustive]
     pub struct SetBucketOwner {
         /// The bucket.
         1 => bucket: BucketId,

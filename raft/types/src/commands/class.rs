@@ -6,7 +6,6 @@ use crate::records::StorageClass;
 record! {
     /// Sets the placement and the label of versions. It skips a version that has changed, is external or would
     /// exceed the record size limit. The outcome is `Released`, with the number of changed versions in `after`.
-    #[non_exhaustive]
     pub struct SetClass {
         /// The bucket.
         1 => bucket: BucketId,
@@ -38,7 +37,6 @@ impl SetClass {
 
 record! {
     /// Passes the classes of a queued manifest on to its next parts and their blobs.
-    #[non_exhaustive]
     pub struct RelabelParts {
         /// The manifest.
         1 => manifest: UploadId,

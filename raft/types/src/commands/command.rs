@@ -255,14 +255,12 @@ record! {
 
 impl Command {
     /// The command for a change of a bucket's history.
-    #[doc(hidden)]
     #[must_use]
     pub fn history(bucket: BucketId, change: HistoryChange) -> Self {
         Self::ChangeHistory(Box::new(ChangeHistory { bucket, change }))
     }
 
     /// The command for a change of a bucket's replication.
-    #[doc(hidden)]
     #[must_use]
     pub fn replication(bucket: BucketId, change: ReplicationChange) -> Self {
         Self::ChangeReplication(Box::new(ChangeReplication { bucket, change }))

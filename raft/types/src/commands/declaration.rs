@@ -8,7 +8,6 @@ use crate::records::{BucketDocument, Versioning};
 
 record! {
     /// Proposes settings and, if they are accepted, configures their buckets and stamps their roles.
-    #[non_exhaustive]
     pub struct ProposeDeclarations {
         /// The settings.
         1 => settings: ProposeSettings,
@@ -33,7 +32,6 @@ impl ProposeDeclarations {
 
 record! {
     /// What the settings declare for one bucket.
-    #[non_exhaustive]
     pub struct DeclaredBucket {
         /// The bucket.
         1 => name: BucketName,

@@ -7,7 +7,6 @@ use crate::digest::Digest;
 
 choice! {
     /// A command that replaces a setting.
-    #[non_exhaustive]
     pub enum Edit {
         /// Replaces the text of each named document, and the encoded lock if it has one.
         1 => Bucket(Box<ConfigureBucket>),
@@ -30,7 +29,6 @@ impl From<Edit> for Command {
 
 record! {
     /// Applies an edit, unless the setting has changed since its author saw it.
-    #[non_exhaustive]
     pub struct IfUnchanged {
         /// The SHA-256 of what the edit replaces.
         1 => seen: Digest,

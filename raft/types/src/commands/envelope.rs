@@ -5,7 +5,6 @@ use crate::ids::SessionId;
 
 record! {
     /// A proposed command with its sender and sequence number.
-    #[non_exhaustive]
     pub struct Envelope {
         /// Version of the format. A node that does not know it halts.
         1 => version: u32,
@@ -39,7 +38,6 @@ impl Envelope {
 
 choice! {
     /// A command, classified by how its duplicates are detected.
-    #[non_exhaustive]
     pub enum Proposal {
         /// The first entry of a cluster. A duplicate finds the cluster already bound.
         1 => BindCluster(BindCluster),
@@ -58,7 +56,6 @@ choice! {
 
 record! {
     /// A command of a session, applied at most once.
-    #[non_exhaustive]
     pub struct Numbered {
         /// The session.
         1 => session: SessionId,

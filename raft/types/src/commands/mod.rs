@@ -20,14 +20,12 @@ mod incarnation;
 mod job;
 mod key;
 mod member;
-#[doc(hidden)]
 pub mod named_key;
 mod object;
 mod rebuild;
 pub(crate) mod replication;
 mod reservation;
 mod role;
-#[doc(hidden)]
 pub mod secrets;
 mod session;
 mod shard;
@@ -46,7 +44,6 @@ pub use blob::{
 };
 pub use bucket::{CreateBucket, DeleteBucket, SetBucketOwner, SetVersioning};
 pub use class::{RelabelParts, SetClass};
-#[doc(hidden)]
 pub use clock::{ClockRewind, MergeTimeMarks, RewindClock};
 pub use cluster::{
     BindCluster, BoundNode, DismissIncident, ProposeSettings, RaiseFeatureLevel, RegisterNode, RemoveNode,

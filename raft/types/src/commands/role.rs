@@ -5,7 +5,6 @@ use crate::digest::Digest;
 
 record! {
     /// Renews the stamp of a role, which ends its sessions.
-    #[non_exhaustive]
     pub struct RevokeRoleSessions {
         /// Rejected if the settings have no stamp for this role.
         1 => role: Digest,

@@ -86,7 +86,6 @@ record! {
 
 record! {
     /// Repeats a write or a deletion of the store in the bucket.
-    #[non_exhaustive]
     pub struct TakeOver {
         /// The key in the bucket.
         1 => key: ObjectKey,

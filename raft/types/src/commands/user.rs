@@ -27,7 +27,6 @@ record! {
 
 record! {
     /// Records the name of a user or bucket before it is deleted, or releases a user's name.
-    #[non_exhaustive]
     pub struct PutFormerName {
         /// What it names.
         1 => kind: NameKind,
@@ -52,7 +51,6 @@ impl PutFormerName {
 
 record! {
     /// Stores or deletes the record of a person.
-    #[non_exhaustive]
     pub struct PutPerson {
         /// The person's user name.
         1 => name: PrincipalName,

@@ -7,7 +7,6 @@ macro_rules! features {
     ($($(#[$meta:meta])* $name:ident since $level:literal: $summary:literal,)+) => {
         /// A feature that a level enables.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Feature {
             $($(#[$meta])* $name,)+
         }

@@ -28,7 +28,6 @@ impl VersionId {
 
     /// The id for a replicated version that arrives after this newer one. It sorts between this version's log entry and
     /// the previous one. `None` if `number`, which makes it unique, is too large.
-    #[doc(hidden)]
     #[must_use]
     pub fn beneath(self, number: u32) -> Option<Self> {
         Some(Self {
@@ -39,7 +38,6 @@ impl VersionId {
     }
 
     /// Whether the id comes from [`beneath`](Self::beneath).
-    #[doc(hidden)]
     #[must_use]
     pub fn is_late(self) -> bool {
         self.position >= Self::FIRST_LATE
@@ -47,7 +45,6 @@ impl VersionId {
 
     /// Whether the version can have been current at a position. A late version counts only after the version that hides
     /// it, so that its arrival does not change the past.
-    #[doc(hidden)]
     #[must_use]
     pub fn precedes(self, position: Self) -> bool {
         let index = self.index.saturating_add(u64::from(self.is_late()));
@@ -55,7 +52,6 @@ impl VersionId {
     }
 
     /// This id with the top bit set, which no position has.
-    #[doc(hidden)]
     #[must_use]
     pub fn above_positions(mut self) -> Self {
         self.incarnation.0 |= 1 << 31;

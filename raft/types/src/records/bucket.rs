@@ -70,7 +70,6 @@ record! {
 
 record! {
     /// The parts of a bucket's configuration that only a change of the settings can change.
-    #[non_exhaustive]
     pub struct Declaration {
         /// The bucket.
         1 => bucket: BucketId,

@@ -8,7 +8,6 @@ use crate::codec::{Problem, Raw, Value, numbered, record};
 numbered! {
     /// An S3 storage class, ordered from warm to cold. The settings define where a class is stored.
     #[derive(Default)]
-    #[non_exhaustive]
     pub enum StorageClass {
         /// `STANDARD`.
         #[default]
@@ -59,7 +58,6 @@ impl StorageClass {
 
     /// Whether a lifecycle rule may move a version of this class to `target`. AWS puts `INTELLIGENT_TIERING` after
     /// `STANDARD_IA`, unlike the stored numbers.
-    #[doc(hidden)]
     pub fn moves_to(self, target: Self) -> bool {
         let position = |class| match class {
             Self::IntelligentTiering => Self::StandardIa,

@@ -6,7 +6,6 @@ use crate::time::MillisUtc;
 
 record! {
     /// The entry that last enabled a role or revoked its sessions. Sessions issued before it are invalid.
-    #[non_exhaustive]
     pub struct RoleStamp {
         /// Digest of the role's name and of the settings that decide which tokens can assume it.
         1 => role: Digest,

@@ -112,7 +112,6 @@ record! {
 
 numbered! {
     /// What a former name was the name of.
-    #[non_exhaustive]
     pub enum NameKind {
         /// A managed user, or one of the settings.
         1 => User,
@@ -126,7 +125,6 @@ numbered! {
 record! {
     /// The name of a deleted user or bucket, to which rights may still refer.
     #[derive(Default)]
-    #[non_exhaustive]
     pub struct FormerNameRecord {
         /// Who may take the name again: a bucket's last owner and its roles, one per line, or the access key of a user of
         /// the settings.
@@ -150,7 +148,6 @@ impl FormerNameRecord {
 record! {
     /// What an issuer last stated about a person. It grants nothing.
     #[derive(Default)]
-    #[non_exhaustive]
     pub struct PersonRecord {
         /// A name for pages, which the person may have chosen.
         1 => display_name: String,

@@ -52,5 +52,4 @@ pub const MAX_AHEAD: u64 = 15 * 60 * 1000;
 
 /// Replaces [`MAX_AHEAD`] from level 8, because a version keeps its origin after a wrong clock is corrected. The limit
 /// of 1,000 years only keeps later times from overflowing.
-#[doc(hidden)]
 pub const MAX_CLOCK_ERROR: u64 = 1000 * 365 * 24 * 60 * 60 * 1000;

@@ -1,7 +1,6 @@
 //! The rules that every table, document kind, row of `jobs` and command must declare.
 //!
-//! These enums are `#[non_exhaustive]`, so only this crate can match them without a wildcard arm. Never add one: a new
-//! variant must fail to compile until it has its rules.
+//! Never add a wildcard arm here: a new variant must fail to compile until it has its rules.
 
 mod deletion;
 mod job_rows;

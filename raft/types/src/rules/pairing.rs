@@ -16,7 +16,6 @@ pub enum InPair {
 
 impl Table {
     /// How it reaches the standby.
-    #[doc(hidden)]
     pub const fn in_pair(self) -> InPair {
         match self {
             Self::Principals
@@ -95,7 +94,6 @@ impl Table {
 
 impl DocumentKind {
     /// Whether the catalog carries it.
-    #[doc(hidden)]
     pub const fn follows_primary(self) -> bool {
         match self {
             Self::Tagging

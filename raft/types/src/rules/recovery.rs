@@ -123,7 +123,6 @@ impl OnRestore {
 
 impl Table {
     /// What a restore does with it.
-    #[doc(hidden)]
     pub const fn on_restore(self) -> OnRestore {
         match self {
             Self::NamedKeys => OnRestore::Carried(Carried::NamedKeys),
@@ -196,7 +195,6 @@ impl Table {
     }
 
     /// Where a rebuild gets its rows from.
-    #[doc(hidden)]
     pub const fn on_rebuild(self) -> OnRebuild {
         match self {
             Self::Buckets
@@ -278,7 +276,6 @@ impl Table {
 
 impl DocumentKind {
     /// What a restore does if it has changed since the backup.
-    #[doc(hidden)]
     pub const fn on_restore(self) -> DocumentOnRestore {
         match self {
             Self::Tagging | Self::Cors | Self::Lifecycle => DocumentOnRestore::RolledBack,
@@ -290,7 +287,6 @@ impl DocumentKind {
     }
 
     /// Where a rebuild gets it from.
-    #[doc(hidden)]
     pub const fn on_rebuild(self) -> OnRebuild {
         match self {
             Self::Tagging
@@ -308,7 +304,6 @@ impl DocumentKind {
     }
 
     /// Its name in reports, as in "the policy of bucket photos".
-    #[doc(hidden)]
     pub const fn description(self) -> &'static str {
         match self {
             Self::Tagging => "tags",

@@ -4,13 +4,17 @@ use super::{Cors, Rule};
 use crate::documents::{Invalid, RuleEdit};
 
 /// A CORS rule without its id, which an edit keeps.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CorsFields {
+    /// `AllowedOrigin`.
     pub origins: Vec<String>,
+    /// `AllowedMethod`.
     pub methods: Vec<String>,
+    /// `AllowedHeader`.
     pub headers: Vec<String>,
+    /// `ExposeHeader`.
     pub exposed: Vec<String>,
+    /// `MaxAgeSeconds`.
     pub max_age: Option<u32>,
 }
 
@@ -34,8 +38,8 @@ impl CorsFields {
     }
 }
 
-#[doc(hidden)]
 impl Cors {
+    /// The editable part of each rule, in order.
     pub fn fields(&self) -> Vec<CorsFields> {
         self.rules.iter().map(CorsFields::of).collect()
     }

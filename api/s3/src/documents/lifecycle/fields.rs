@@ -7,18 +7,25 @@ use crate::documents::{Invalid, RuleEdit, invalid, parse_time};
 use crate::time::{UnixMillis, iso8601};
 
 /// The editable part of a lifecycle rule.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LifecycleFields {
+    /// The rule's `ID`.
     pub id: String,
+    /// Whether its `Status` is `Enabled`.
     pub is_enabled: bool,
+    /// The prefix of the keys that it applies to.
     pub prefix: String,
+    /// The age in days at which current versions expire.
     pub days: Option<u32>,
     /// `YYYY-MM-DD`.
     pub date: Option<String>,
+    /// `ExpiredObjectDeleteMarker`.
     pub removes_markers: bool,
+    /// `NoncurrentDays` of the expiration.
     pub noncurrent_days: Option<u32>,
+    /// `NewerNoncurrentVersions` of the expiration.
     pub kept_versions: Option<u32>,
+    /// The age in days at which incomplete multipart uploads are aborted.
     pub upload_days: Option<u32>,
     /// Days and class. `None` keeps the rule's transitions, and stands for those with a date.
     pub transitions: Option<Vec<(u32, String)>>,
@@ -26,7 +33,6 @@ pub struct LifecycleFields {
     pub noncurrent_transitions: Option<Vec<(u32, String)>>,
 }
 
-#[doc(hidden)]
 impl Lifecycle {
     /// All rules, including the disabled ones.
     pub fn rules(&self) -> &[Rule] {
@@ -58,8 +64,8 @@ impl Lifecycle {
     }
 }
 
-#[doc(hidden)]
 impl Rule {
+    /// The editable part of the rule.
     pub fn fields(&self) -> LifecycleFields {
         let expiration = self.expiration.clone().unwrap_or_default();
         let date = expiration.date.as_deref().and_then(parse_time);

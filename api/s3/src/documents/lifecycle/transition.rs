@@ -32,7 +32,6 @@ pub(super) struct NoncurrentTransition {
     pub(super) storage_class: String,
 }
 
-#[doc(hidden)]
 impl Lifecycle {
     /// The classes that its transitions name, also in disabled rules.
     pub fn target_classes(&self) -> impl Iterator<Item = StorageClass> {
@@ -66,7 +65,6 @@ impl Lifecycle {
     }
 }
 
-#[doc(hidden)]
 impl Rule {
     /// When a matching current version moves to which class.
     pub fn transitions(

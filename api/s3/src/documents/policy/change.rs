@@ -6,7 +6,6 @@ use super::Policy;
 use crate::documents::Invalid;
 
 /// The difference between two valid policies.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct PolicyChange {
     added: Vec<Value>,
@@ -15,7 +14,6 @@ pub struct PolicyChange {
 
 impl Policy {
     /// The statements of a valid policy of any kind, as they were written.
-    #[doc(hidden)]
     pub fn json_statements(text: &str) -> Vec<Value> {
         let mut document: Value = serde_json::from_str(text).unwrap_or_default();
         match document.get_mut("Statement").map(Value::take) {

@@ -8,7 +8,6 @@ use crate::documents::{Facts, Invalid, MAX_POLICY_BYTES, Permission};
 const MAX_TOTAL_COMPARISONS: usize = 4000;
 const MAX_TOTAL_SEARCHES: usize = 40;
 
-#[doc(hidden)]
 impl SessionPolicy {
     /// Parses a stored policy. No wildcard allows an owner's action, with which the holder could take any other right.
     pub fn parse_identity(text: &str) -> Result<Self, Invalid> {
@@ -50,6 +49,7 @@ impl SessionPolicy {
         Ok(())
     }
 
+    /// The parsed statements.
     pub fn as_policy(&self) -> &Policy {
         &self.policy
     }

@@ -42,7 +42,6 @@ pub enum Effect {
 
 /// An action that only a session policy decides, because it concerns no existing bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ServiceAction {
     /// `s3:CreateBucket`
     CreateBucket,
@@ -170,7 +169,6 @@ fn malformed<T>(why: &str) -> Result<T, Invalid> {
 
 impl Policy {
     /// Marks a syntax error whose line is counted from the `Statement` element.
-    #[doc(hidden)]
     pub const IN_STATEMENT: &'static str = "in Statement:";
 
     /// Parses the policy of a bucket. A new policy must pass [`review`](Self::review) too.
@@ -201,7 +199,6 @@ impl Policy {
     }
 
     /// Like [`for_client`](Self::for_client), without the public Allows.
-    #[doc(hidden)]
     #[must_use]
     pub fn private_for_client(&self, facts: &Facts<'_>) -> ClientStatements {
         let mut client = self.for_client(facts);
@@ -250,7 +247,6 @@ impl Policy {
     }
 
     /// Whether any Allow gives a permission to everyone, whatever its resources and conditions.
-    #[doc(hidden)]
     pub fn may_allow_everyone(&self, permission: Permission) -> bool {
         self.statements.iter().any(|statement| {
             statement.effect == Effect::Allow

@@ -7,19 +7,21 @@ use crate::documents::Permission;
 use crate::documents::pattern::{has_variable, substitute};
 
 /// A set of keys, written with the `*` and `?` of policies.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyPattern(String);
 
 impl KeyPattern {
+    /// Matches every key.
     pub fn all() -> Self {
         Self::under("")
     }
 
+    /// Matches the keys that start with `prefix`.
     pub fn under(prefix: &str) -> Self {
         Self(format!("{prefix}*"))
     }
 
+    /// The pattern, with its wildcards.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -44,7 +46,6 @@ impl KeyPattern {
 }
 
 /// A statement that concerns one user in one bucket.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct StatementOutline<'a> {
     statement: &'a Statement,
@@ -55,7 +56,6 @@ pub struct StatementOutline<'a> {
     exceptions: Vec<KeyPattern>,
 }
 
-#[doc(hidden)]
 impl Policy {
     /// The statements that select the user, and the bucket or any of its objects. `None` is an anonymous client.
     pub fn outline<'a>(&'a self, bucket: &str, user: Option<&'a str>) -> Vec<StatementOutline<'a>> {
@@ -109,6 +109,7 @@ impl<'a> StatementOutline<'a> {
         }
     }
 
+    /// Whether the statement allows or denies.
     pub fn effect(&self) -> Effect {
         self.statement.effect
     }

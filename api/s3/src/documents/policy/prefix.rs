@@ -8,7 +8,6 @@ use crate::documents::{Facts, Permission};
 impl Policy {
     /// Deny if a Deny may apply to some key; otherwise Allow if one Allow applies to every key. `resource` is
     /// `bucket/prefix`, or `bucket` for a listing.
-    #[doc(hidden)]
     #[must_use]
     pub fn effect_on_prefix(
         &self,

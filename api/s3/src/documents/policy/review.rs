@@ -9,10 +9,10 @@ const MAX_COMPARISONS: usize = 1000;
 const MAX_SEARCHES: usize = 10;
 
 impl Policy {
-    #[doc(hidden)]
+    /// The error for a policy that uses syntax of feature level 8 below that level.
     pub const NEEDS_LEVEL_8: &'static str = "`ID`, `s3:Describe*` and the Arn operators require feature level 8; see `holdfast admin cluster upgrade`";
 
-    #[doc(hidden)]
+    /// The error for a policy that uses syntax of feature level 9 below that level.
     pub const NEEDS_LEVEL_9: &'static str = "an unknown action in an Allow requires feature level 9, at a paired site too; remove it, or see `holdfast admin cluster upgrade`";
 
     /// Checks a new policy.
@@ -29,7 +29,6 @@ impl Policy {
     }
 
     /// Refuses a condition on a `UserId` of the IAM API, which no request has.
-    #[doc(hidden)]
     pub fn check_user_ids(&self, has_user: impl Fn(&str) -> bool) -> Result<(), Invalid> {
         let problem = self.find(|statement| {
             let mut ids = statement.conditions.iter().flat_map(Condition::iam_user_ids);
@@ -42,7 +41,6 @@ impl Policy {
     }
 
     /// Describes the parts of an accepted policy that have no effect.
-    #[doc(hidden)]
     pub fn warnings(&self, has_user: impl Fn(&str) -> bool) -> Vec<String> {
         let mut warnings = Vec::new();
         for (number, statement) in (1..).zip(&self.statements) {
@@ -81,14 +79,12 @@ impl Policy {
     }
 
     /// Whether a node at feature level 6 could not parse it.
-    #[doc(hidden)]
     #[must_use]
     pub fn needs_level_7(&self) -> bool {
         self.statements.iter().any(|statement| statement.needs_level_7)
     }
 
     /// Whether a node at feature level 7 could not parse it.
-    #[doc(hidden)]
     pub fn needs_level_8(&self) -> bool {
         let mut statements = self.statements.iter();
         self.has_minio_id
@@ -97,7 +93,6 @@ impl Policy {
     }
 
     /// Whether a node at feature level 8 could not parse it.
-    #[doc(hidden)]
     pub fn needs_level_9(&self) -> bool {
         self.statements
             .iter()

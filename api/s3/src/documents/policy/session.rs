@@ -51,7 +51,6 @@ impl SessionPolicy {
     }
 
     /// Whether it allows a permission on every key under a prefix.
-    #[doc(hidden)]
     #[must_use]
     pub fn allows_prefix(&self, permission: Permission, resource: &str, facts: &Facts<'_>) -> bool {
         self.policy.effect_on_prefix(permission, resource, facts) == Some(Effect::Allow)

@@ -6,11 +6,11 @@ use super::{Effect, Policy};
 use crate::documents::pattern::{has_variable, substitute};
 use crate::documents::{ConditionKey, Permission};
 
-#[doc(hidden)]
 impl Policy {
     /// Starts the `Sid` of an imported user's statements. The user's name follows.
     pub const IMPORTED: &'static str = "imported-user:";
 
+    /// Whether the `Sid` of the statement at `index` marks it as written by an import.
     pub fn is_imported(&self, index: usize) -> bool {
         let sid = self
             .statements
@@ -84,6 +84,7 @@ impl Policy {
         (is_confined && !folders.is_empty()).then_some(folders)
     }
 
+    /// Whether a condition tests the tags of an existing object.
     pub fn tests_object_tags(&self) -> bool {
         self.conditions()
             .any(|condition| condition.key == ConditionKey::ExistingTag)

@@ -64,7 +64,6 @@ pub type Response = http::Response<Body>;
 
 /// An authorized request without the client's signature. All names are decoded.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Forward {
     /// The method.
     pub method: Method,

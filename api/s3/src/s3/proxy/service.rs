@@ -39,7 +39,6 @@ pub type ProxyAnswer = http::Response<ReplyBody<Pieces>>;
 
 /// The settings of a [`ProxyService`]. Start from the default and set fields.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct ProxyConfig {
     /// The buckets that are passed through; `None` for all of the account.
     pub buckets: Option<BTreeSet<String>>,

@@ -11,7 +11,6 @@ use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 
 /// Authorizes and runs IAM actions.
-#[doc(hidden)]
 pub trait IamService: Send + Sync {
     /// Returns the fields of the result, and fails for an unknown `action`.
     fn call<'a>(
@@ -23,11 +22,13 @@ pub trait IamService: Send + Sync {
 }
 
 /// An error response of the IAM API.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct IamError {
+    /// The HTTP status.
     pub status: StatusCode,
+    /// IAM's error code, such as `NoSuchEntity`.
     pub code: &'static str,
+    /// The explanation for the client.
     pub message: String,
 }
 

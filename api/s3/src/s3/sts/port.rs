@@ -28,7 +28,6 @@ pub type Issued = Result<Arc<Session>, StsError>;
 
 /// The parameters that both ways to get a session share.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct AssumeRequest<'a> {
     /// The id of the request, for the audit log.
     pub id: RequestId,
@@ -44,7 +43,6 @@ pub struct AssumeRequest<'a> {
 
 /// Why no session was issued. The texts are sent to the client.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum StsError {
     /// The identity token failed a check.
     InvalidIdentity(String),

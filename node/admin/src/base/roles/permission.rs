@@ -44,11 +44,16 @@ pub struct Permission {
 /// Why a caller lacks a permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
+    /// The caller's role is too low.
     Role {
+        /// The least role that has the permission.
         needed: AdminRole,
+        /// The caller's role, if it has one.
         granted: Option<AdminRole>,
     },
+    /// No access key has the permission.
     Key,
+    /// No access key has the permission while a bucket has protected history.
     KeyWhileProtected,
 }
 

@@ -288,6 +288,7 @@ impl Permission {
         }
     }
 
+    /// The permission to control a job. Only an admin may start decrypting objects.
     pub fn for_job(job: &str, action: JobAction) -> Self {
         if job == JobId::DecryptExisting.name() && action != JobAction::Pause {
             return Self::new("decrypting objects", AdminRole::Admin, KeyAccess::Always);

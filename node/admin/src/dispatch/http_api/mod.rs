@@ -30,6 +30,7 @@ use crate::base::error::Error;
 
 const PREFIX: &str = "/admin/api";
 
+/// Serves the admin API over HTTP.
 #[derive(Debug)]
 pub struct HttpApi {
     administrator: Administrator,
@@ -73,6 +74,7 @@ impl HttpApi {
         }
     }
 
+    /// Handles one request of an authenticated caller.
     pub async fn answer(&self, admin: AdminCaller, mut request: Request<Bytes>) -> http::Response<Bytes> {
         let is_exposed = admin.credential() == CredentialKind::Token
             && self.administrator.service().is_ok_and(|service| {
@@ -132,6 +134,7 @@ impl From<Status> for Json {
     }
 }
 
+/// The HTTP status that corresponds to a gRPC status.
 pub fn http_status(status: &Status) -> StatusCode {
     match status.code() {
         Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,

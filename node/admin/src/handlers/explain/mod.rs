@@ -15,6 +15,7 @@ use crate::base::administrator::Administrator;
 use crate::base::error::Error;
 use crate::base::service::AdminService;
 
+/// The policy action of creating a bucket.
 pub const CREATE_BUCKET: &str = "s3:CreateBucket";
 
 /// A role is checked without a subject, so one of its sessions may have more access.

@@ -17,6 +17,7 @@ use crate::base::service::AdminService;
 pub struct Account {
     /// Lists only the caller's key, unless the caller manages the keys. Empty for a federated user.
     pub user: User,
+    /// Whether the caller may create and delete the user's access keys.
     pub manages_keys: bool,
     /// `None` for a key with scopes, which must not learn the size of data outside them.
     pub used_bytes: Option<u64>,
@@ -36,6 +37,7 @@ fn user_name(caller: &Caller) -> Result<PrincipalName, Error> {
 }
 
 impl AdminService {
+    /// The caller's own account.
     pub async fn account(&self, caller: &Caller) -> Result<Account, Error> {
         let name = user_name(caller)?;
         let is_own = |id: &str| id == &**caller.access_key();
@@ -73,6 +75,7 @@ impl AdminService {
         Ok(key)
     }
 
+    /// Deletes an access key of the caller's user, other than the one that it has used.
     pub async fn delete_own_key(&self, caller: &Caller, id: &str) -> Result<(), Error> {
         if id == &**caller.access_key() {
             return Err(Error::Refused(

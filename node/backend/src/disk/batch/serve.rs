@@ -21,7 +21,6 @@ use crate::port::{Backend, GetOptions};
 static SERVED: AtomicU64 = AtomicU64::new(0);
 
 /// The number of batches that this process has accepted. Lets tests of whole nodes prove that they use batches.
-#[doc(hidden)]
 pub fn batches_served() -> u64 {
     SERVED.load(Ordering::Relaxed)
 }

@@ -128,7 +128,6 @@ impl Header {
 
 /// The number of the pack, within its epoch, in which a node disk stores an attempt of `length` bytes. `None` if the
 /// attempt is too long to be packed.
-#[doc(hidden)]
 pub fn pack_of(attempt: u32, length: u64) -> Option<u32> {
     (length <= MAX_BODY).then_some(attempt / SLOTS)
 }

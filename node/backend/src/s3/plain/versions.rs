@@ -23,7 +23,6 @@ use crate::s3::remove::use_content_md5;
 
 impl Error {
     /// The S3 error code, if a provider has refused the request.
-    #[doc(hidden)]
     pub fn s3_code(&self) -> Option<&str> {
         Refusal::of(self).map(|refusal| refusal.code.as_str())
     }

@@ -41,6 +41,7 @@ const FIRST_RETRY: Duration = Duration::from_secs(5);
 /// A failed read is repeated this often within a read interval.
 const READ_TRIES: u32 = 10;
 
+/// Writes the markers on the backends.
 #[derive(Debug)]
 pub struct MarkerKeeper {
     backup: Backup,
@@ -108,6 +109,7 @@ impl BackgroundTask for KeepMarkers {
 }
 
 impl MarkerKeeper {
+    /// A keeper that has written no marker yet.
     pub fn new(backup: Backup, backends: Arc<Backends>, has_backups: bool) -> Self {
         Self {
             backup,

@@ -25,7 +25,9 @@ const STARTUP_ENTRIES: u64 = 256;
 /// Where a backend may be, and the credentials for it.
 #[derive(Debug)]
 pub struct Location {
+    /// The backend's kind and address.
     pub settings: BackendSettings,
+    /// The credentials and peer connections that reach the backends.
     pub access: BackendAccess,
 }
 

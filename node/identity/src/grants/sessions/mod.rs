@@ -82,7 +82,6 @@ pub(super) fn shortened(name: &str) -> String {
 
 impl Grants {
     /// Lets these grants issue sessions and open their tokens.
-    #[doc(hidden)]
     pub fn with_sessions(mut self, secret: Arc<ClusterSecret>) -> Self {
         self.secret = Some(secret);
         self

@@ -20,7 +20,6 @@ const PROMPT_MS: u64 = 5_000;
 
 /// The garbage that was deleted early since the automatic backup last advanced.
 #[derive(Clone, PartialEq, Eq, Message)]
-#[doc(hidden)]
 pub struct BackupOutage {
     #[prost(uint32, tag = "1")]
     incarnation: u32,

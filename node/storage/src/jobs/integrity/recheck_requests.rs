@@ -149,14 +149,12 @@ impl Requests {
 }
 
 /// Requests a check of all replicas in a directory. Returns `false` if the request must be retried.
-#[doc(hidden)]
 pub async fn request_recheck(metadata: &Metadata, disk: &BackendName) -> bool {
     let requested = request(metadata, disk).await;
     requested.inspect_err(|error| error.report("recheck")).is_ok()
 }
 
 /// Whether a requested check is unfinished. Always `false` while the owner may run a release that ignores requests.
-#[doc(hidden)]
 pub fn is_rechecking(tables: &impl ReadTables, disk: BackendId) -> Result<bool, Fault> {
     Ok(Requests::read(tables, disk)?.are_open()
         && queries::has_feature(tables, Feature::DiskRechecks)?

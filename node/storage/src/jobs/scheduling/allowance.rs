@@ -33,7 +33,6 @@ impl Spending {
 
 /// One job's part of the budgets.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Allowance {
     name: &'static str,
     unsaved: BTreeMap<BackendId, Spending>,

@@ -14,7 +14,6 @@ use crate::jobs::Shared;
 use crate::jobs::repair::BlobClaims;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Schedule {
     Timed,
     /// Background work runs only in [`SteppedJob::step`].

@@ -81,11 +81,10 @@ mod tests {
 
     #[test]
     fn resumes_after_the_last_copied_version() {
-        let versions = [("a", 10), ("b", 10), ("c", 30), ("null", 40)].map(|(id, time)| {
-            let mut version = Version::default();
-            version.id = Some(id.to_owned());
-            version.modified_ms = time;
-            version
+        let versions = [("a", 10), ("b", 10), ("c", 30), ("null", 40)].map(|(id, time)| Version {
+            id: Some(id.to_owned()),
+            modified_ms: time,
+            ..Version::default()
         });
         for (id, time, expected) in [
             ("a", 10, 1),

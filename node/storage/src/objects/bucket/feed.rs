@@ -24,7 +24,6 @@ const WAKE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The progress of one target of a bucket's notification rules.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DeliveryStatus {
     /// The target's name.
     pub target: String,

@@ -99,7 +99,6 @@ impl Gateway {
     /// exception applied. A policy from the settings is left as it is.
     ///
     /// An empty `index` and an absent `error` keep the stored documents. An empty `error` removes that document.
-    #[doc(hidden)]
     pub async fn publish(
         &self,
         view: RequestView,
@@ -173,7 +172,6 @@ impl Gateway {
     }
 
     /// Deletes the statement that [`publish`](Self::publish) has added, and then the website configuration.
-    #[doc(hidden)]
     pub async fn unpublish(
         &self,
         view: RequestView,

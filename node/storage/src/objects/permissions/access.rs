@@ -34,13 +34,11 @@ pub trait AccessPolicy: std::fmt::Debug + Send + Sync + 'static {
     fn grants(&self, access_key: &str, bucket: &str) -> bool;
 
     /// The policies and grants of the access key's user, and of its groups.
-    #[doc(hidden)]
     fn attached(&self, _access_key: &str) -> &[Arc<AttachedPolicy>] {
         &[]
     }
 
     /// Whether a policy of any user or group may have a condition on an object's tags.
-    #[doc(hidden)]
     fn tests_object_tags(&self) -> bool {
         true
     }

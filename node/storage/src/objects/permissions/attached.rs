@@ -9,7 +9,6 @@ use super::access::{AccessPolicy, may_use};
 use super::sessions::{facts, reveals_bucket};
 
 /// A compiled policy of a user or group.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct AttachedPolicy {
     /// Such as "policy readers" or "the grants of group staff".
@@ -42,7 +41,6 @@ pub(crate) fn holders<'a>(
 }
 
 /// Whether the caller is a member of the bucket, or has an Allow that names it.
-#[doc(hidden)]
 pub fn may_see(policy: &dyn AccessPolicy, caller: &Caller, name: &str, owner: Option<&str>) -> bool {
     let mut in_scope = all(policy, caller).filter(|(id, _)| policy.is_in_scope(id, name, None));
     may_use(policy, caller, name, owner)
@@ -51,7 +49,6 @@ pub fn may_see(policy: &dyn AccessPolicy, caller: &Caller, name: &str, owner: Op
 }
 
 /// The prefixes that the caller's Allows name in a bucket; empty if one names the whole bucket.
-#[doc(hidden)]
 pub fn granted_prefixes(policy: &dyn AccessPolicy, caller: &Caller, bucket: &str) -> Vec<String> {
     let prefixes: BTreeSet<String> = all(policy, caller)
         .flat_map(|(_, found)| found.policy.allowed_prefixes(bucket, caller.user()))

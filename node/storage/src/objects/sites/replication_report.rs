@@ -17,7 +17,6 @@ const REPORTED_USERS: usize = 250;
 
 impl Gateway {
     /// The report that this side of a bucket sends to the other.
-    #[doc(hidden)]
     pub fn replication_report(&self, tables: &impl ReadTables, bucket: BucketId) -> Result<Report, Error> {
         let site = replication::site(tables, bucket).map_err(state_fault)?;
         let mut sample =
@@ -43,7 +42,6 @@ impl Gateway {
     }
 
     /// What this side of a bucket lacks of the other side's report.
-    #[doc(hidden)]
     pub fn replication_gaps(
         &self,
         tables: &impl ReadTables,
@@ -60,7 +58,6 @@ impl Gateway {
     }
 
     /// This side's users and settings, as the other side compares them.
-    #[doc(hidden)]
     pub fn replication_settings(
         &self,
         tables: &impl ReadTables,
@@ -117,7 +114,6 @@ fn digest(kind: String, content: impl AsRef<[u8]>) -> DocumentDigest {
 }
 
 /// The names that only one side has, or whose digests differ.
-#[doc(hidden)]
 pub fn differing(one: &[DocumentDigest], other: &[DocumentDigest]) -> Vec<String> {
     let only_one = one.iter().filter(|entry| !other.contains(entry));
     let only_other = other.iter().filter(|entry| !one.contains(entry));

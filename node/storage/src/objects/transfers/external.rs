@@ -174,7 +174,6 @@ pub(crate) fn shown_etag(etag: Option<&str>, tag: &str) -> ETag {
 
 /// The store and the tag of an uncopied version's original.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct OriginalLocation {
     pub transfer: TransferId,
     pub spec: TransferSpec,

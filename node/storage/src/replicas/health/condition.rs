@@ -18,8 +18,6 @@ use crate::replicas::attached::{AttachedBackend, Backends};
 const CHECK_PROVIDER: &str = "check the provider and the network";
 
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct Condition {
     pub reads: Health,
     pub writes: Availability,
@@ -60,7 +58,6 @@ impl Condition {
 
 impl Backends {
     /// An unattached backend, or one whose identity is wrong or unreadable, is down. A slow one is at best doubted.
-    #[doc(hidden)]
     pub fn condition(&self, id: BackendId) -> Condition {
         let Some(attached) = self.get(id) else {
             let refuses_key = self
@@ -111,7 +108,6 @@ impl Backends {
     }
 
     /// Notes whether an attachment has failed because the backend refuses its key or cannot be read.
-    #[doc(hidden)]
     pub fn note_attach_error(&self, view: &View, name: &BackendName, error: &AttachError) {
         // The circuit breaker decides about a backend that the network does not reach.
         if let AttachError::Backend { source, .. } = error

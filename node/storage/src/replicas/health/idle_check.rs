@@ -27,7 +27,6 @@ const IDENTITY_BYTES: u64 = 1024;
 
 /// What a node knows about a provider that is not known to be down.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Liveness {
     /// It has responded lately, or its failure is reported elsewhere.
     Known,
@@ -112,7 +111,6 @@ impl Backends {
     /// Checks a provider that has been idle for `idle_after`, if its budgets allow that on each of `nodes` nodes.
     ///
     /// One whose last request failed is checked at once: routing avoids it, so its circuit may not open for long.
-    #[doc(hidden)]
     pub async fn check_if_idle(&self, id: BackendId, idle_after: Duration, nodes: usize) {
         let Some(provider) = self.get(id) else { return };
         let account = self.usage().account(provider.backend.name());
@@ -138,7 +136,6 @@ impl Backends {
     }
 
     /// Sends no request. A success counts for `idle_after`.
-    #[doc(hidden)]
     pub fn liveness(&self, id: BackendId, idle_after: Duration) -> Liveness {
         let Some(provider) = self.get(id) else {
             return Liveness::Known;

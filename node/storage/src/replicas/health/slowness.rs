@@ -116,7 +116,6 @@ impl StallTimer {
 
 impl Backends {
     /// Has a disk compared with the others.
-    #[doc(hidden)]
     pub fn suspect_disk(&self, name: &BackendName) {
         for attached in self
             .all()

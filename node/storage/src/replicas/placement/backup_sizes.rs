@@ -16,7 +16,6 @@ const ENTRY_BYTES: usize = 19;
 const GROWTH_SHARE: u64 = 20;
 
 #[derive(Clone, PartialEq, Eq, Message)]
-#[doc(hidden)]
 pub struct BackupSizes {
     #[prost(btree_map = "uint32, uint64", tag = "1")]
     by_backend: BTreeMap<u32, u64>,

@@ -82,20 +82,17 @@ impl Backends {
     }
 
     /// See [`Account::left_after`]. An unattached backend counts as unlimited.
-    #[doc(hidden)]
     pub fn budget_left(&self, id: BackendId, cost: Counts) -> BudgetLeft {
         self.account(id)
             .map_or(BudgetLeft::UNLIMITED, |account| account.left_after(cost))
     }
 
     /// Whether a backend is attached, and its budgets seem to cover work that is required or was requested.
-    #[doc(hidden)]
     pub fn affords(&self, id: BackendId, cost: Counts) -> bool {
         self.account(id).is_some_and(|account| account.affords(cost))
     }
 
     /// Whether an automatic retry leaves the last quarter of the budgets that it draws on.
-    #[doc(hidden)]
     pub fn affords_retry(&self, id: BackendId, cost: Counts) -> bool {
         !self.budget_left(id, cost).is_in_last_quarter()
     }
@@ -119,7 +116,6 @@ impl Backends {
     }
 
     /// Whether a budget is too far spent for a client's put. Notes no refusal.
-    #[doc(hidden)]
     pub fn is_spent_for_put(&self, id: BackendId, bytes: u64) -> bool {
         self.put_cost(id, bytes)
             .is_some_and(|(account, cost)| account.is_spent_for(cost))

@@ -57,13 +57,11 @@ pub struct ListedBackend {
 
 impl ListedBackend {
     /// The `domain` of the backend that `replication.offsite` names. No file can spell it.
-    #[doc(hidden)]
     pub const OFFSITE: &str = "\0offsite";
 }
 
 impl StoragePolicy {
     /// Whether the backend holds an extra copy of everything, and no ordinary replicas.
-    #[doc(hidden)]
     pub fn is_offsite(&self, name: &BackendName) -> bool {
         self.backends
             .iter()
@@ -71,7 +69,6 @@ impl StoragePolicy {
     }
 
     /// Whether the backend is a disk that one node owns.
-    #[doc(hidden)]
     pub fn is_node_disk(&self, name: &BackendName) -> bool {
         self.backends
             .iter()
@@ -79,7 +76,6 @@ impl StoragePolicy {
     }
 
     /// Whether the backend is a node disk or an `fs` backend.
-    #[doc(hidden)]
     pub fn is_directory(&self, row: &BackendRecord) -> bool {
         row.kind == "fs" || self.is_node_disk(&row.name)
     }

@@ -111,7 +111,6 @@ fn fewest(replication: &ReplicationSettings) -> usize {
 
 impl StoragePolicy {
     /// The fewest replicas with which a write to a bucket or class with this factor is acknowledged.
-    #[doc(hidden)]
     pub fn fewest_replicas(&self, factor: u32) -> usize {
         fewest(&with_factor(self.replication, Some(factor)))
     }

@@ -9,7 +9,6 @@ use crate::replicas::attached::Backends;
 
 impl Backends {
     /// Whether a backend's `max_object_size` allows a replica, shard or backup file of `stored` bytes.
-    #[doc(hidden)]
     pub fn accepts_size(&self, id: BackendId, stored: u64) -> bool {
         let policy = self.policy();
         if policy.size_limits.is_empty() {

@@ -17,7 +17,6 @@ use crate::replicas::health::condition::Condition;
 const QUOTA_MARGIN: u64 = 20;
 
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct BackendView {
     pub id: BackendId,
     pub row: BackendRecord,
@@ -38,8 +37,6 @@ pub struct BackendView {
 
 /// What takes up a backend's space, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct SpaceSplit {
     /// Replicas, including those of history, and the originals of imports.
     pub stored: u64,
@@ -193,13 +190,11 @@ fn lower(one: Option<u64>, other: Option<u64>) -> Option<u64> {
 
 impl Backends {
     /// The view of every backend that is not removed.
-    #[doc(hidden)]
     pub fn survey(&self, tables: &View) -> Result<Vec<BackendView>, Fault> {
         self.survey_rows(tables, tables.backends()?)
     }
 
     /// Like [`survey`](Self::survey), for a caller that has read the backend records.
-    #[doc(hidden)]
     pub fn survey_rows(
         &self,
         tables: &impl ReadTables,

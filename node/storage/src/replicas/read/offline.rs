@@ -16,7 +16,6 @@ use crate::replicas::{Backends, BlobReader};
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct OfflineReader {
     view: View,

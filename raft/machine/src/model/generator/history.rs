@@ -203,7 +203,6 @@ fn name_of(envelope: &Envelope) -> &'static str {
         Proposal::Member(MemberChange::Join(_)) => "Join",
         Proposal::Member(MemberChange::Remove(_)) => "Remove",
         Proposal::Numbered(numbered) => numbered.command.name(),
-        _ => unreachable!("the proposal is not modelled"),
     }
 }
 

@@ -103,8 +103,10 @@ async fn memory_bounds_the_transfers() {
 #[tokio::test(start_paused = true)]
 async fn active_clients_limit_the_rate() {
     let node = Node::small();
-    let mut background = BackgroundSettings::default();
-    background.share = 0.6;
+    let background = BackgroundSettings {
+        share: 0.6,
+        ..BackgroundSettings::default()
+    };
     node.backends.pace().configure(background);
     node.backends.pace().set_clients_active(true);
     // An off-site copy and its pause must keep up with 50 writes a second.

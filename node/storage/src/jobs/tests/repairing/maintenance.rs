@@ -173,8 +173,10 @@ async fn scrub_seven_blobs(is_requested: bool, checks: u64) {
             mode: ScrubMode::Full,
         }
     });
-    let mut background = node_common::BackgroundSettings::default();
-    background.scrub_period = hour;
+    let background = node_common::BackgroundSettings {
+        scrub_period: hour,
+        ..node_common::BackgroundSettings::default()
+    };
     world.jobs.shared.backends.pace().configure(background);
     put_many(&world, 7).await;
     if is_requested {
@@ -233,8 +235,10 @@ async fn scrubbing_reads_backends_in_parallel_and_reports_a_missed_period() {
         };
     });
     let set_period = |period| {
-        let mut background = node_common::BackgroundSettings::default();
-        background.scrub_period = Some(period);
+        let background = node_common::BackgroundSettings {
+            scrub_period: Some(period),
+            ..node_common::BackgroundSettings::default()
+        };
         world.jobs.shared.backends.pace().configure(background);
     };
     set_period(interval / 10);
@@ -275,8 +279,10 @@ async fn disabling_scrub_ends_its_run_and_keeps_the_position() {
             mode: ScrubMode::Full,
         };
     });
-    let mut background = node_common::BackgroundSettings::default();
-    background.scrub_period = hour;
+    let background = node_common::BackgroundSettings {
+        scrub_period: hour,
+        ..node_common::BackgroundSettings::default()
+    };
     world.jobs.shared.backends.pace().configure(background);
     let script = &world.backends[0].script;
     let stall = on_reads(&world, blobs[0], 0, Fault::Stall);

@@ -78,8 +78,10 @@ async fn the_offsite_copy_uses_extra_slots_beside_clients() {
     let world = with_provider().await;
     world.change_policy(|policy| policy.backends[1].domain = Some(ListedBackend::OFFSITE.to_owned()));
     let blobs = put_many(&world, BLOBS).await;
-    let mut background = node_common::BackgroundSettings::default();
-    background.share = 0.6;
+    let background = node_common::BackgroundSettings {
+        share: 0.6,
+        ..node_common::BackgroundSettings::default()
+    };
     world.attached.pace().configure(background);
     world.attached.pace().set_clients_active(true);
     assert_concurrent_puts(&world, world.jobs.repair(), BLOBS).await;

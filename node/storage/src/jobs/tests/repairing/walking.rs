@@ -253,8 +253,10 @@ async fn walk_reports_progress_when_adding_and_removing() {
 async fn the_drain_of_a_lost_backend_is_not_paced() {
     let world = world(3, 2).await;
     let blob = put(&world, "k", SMALL).await;
-    let mut background = node_common::BackgroundSettings::default();
-    background.bytes_per_sec = Some(1);
+    let background = node_common::BackgroundSettings {
+        bytes_per_sec: Some(1),
+        ..node_common::BackgroundSettings::default()
+    };
     world.jobs.shared.backends.pace().configure(background);
     set_state(&world, 1, Active, Draining).await;
     world.take_down(1).await;

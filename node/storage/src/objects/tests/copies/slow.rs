@@ -60,9 +60,7 @@ async fn a_slow_zone_is_used_only_if_the_spread_requires_it() {
     world.change_policy(|policy| policy.backends[1].node = Some("node".parse().unwrap()));
     mark_slow(&world);
     for (zones, expected) in [(1, [1, 2]), (2, [1, 0])] {
-        let mut spread = node_common::MinSpread::default();
-        spread.machines = 2;
-        spread.zones = zones;
+        let spread = node_common::MinSpread { machines: 2, zones };
         world.attached.set_min_spread(spread);
         assert_eq!(store(&world, &format!("k{zones}"), SMALL).await, expected);
     }

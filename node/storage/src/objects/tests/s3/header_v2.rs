@@ -10,8 +10,10 @@ use super::support::{House, config};
 use crate::testing::Options;
 
 fn house() -> House {
-    let mut options = S3Options::default();
-    options.header_v2 = true;
+    let options = S3Options {
+        header_v2: true,
+        ..S3Options::default()
+    };
     let house = House::with_options(config(), options, Options::default());
     house.gateway.add_bucket("books", "alice");
     house.gateway.store("books", "k", "v");

@@ -104,8 +104,10 @@ async fn a_url_expires_within_a_week() {
 
 #[tokio::test]
 async fn version_two_can_be_turned_off() {
-    let mut options = S3Options::default();
-    options.presigned_v2 = false;
+    let options = S3Options {
+        presigned_v2: false,
+        ..S3Options::default()
+    };
     let refused = ask(&house(options), Ask::get(&format!("/books/k?{}", query(GET, 60)))).await;
     refused.expect_error(400, "InvalidRequest");
     assert!(refused.text().contains("AWS4-HMAC-SHA256"), "{}", refused.text());

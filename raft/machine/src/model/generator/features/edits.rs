@@ -40,9 +40,11 @@ impl History {
 
 pub(super) fn some_person(dice: &mut Dice) -> Command {
     let name = dice.one(&["corp:ann", "corp:bob"]);
-    let mut person = PersonRecord::default();
-    person.display_name = "x".repeat(dice.one(&[0, 1, 2, limits::USER_RECORD]));
-    person.roles = vec!["reader".to_owned(); dice.below(2)];
+    let person = PersonRecord {
+        display_name: "x".repeat(dice.one(&[0, 1, 2, limits::USER_RECORD])),
+        roles: vec!["reader".to_owned(); dice.below(2)],
+        ..PersonRecord::default()
+    };
     let record = (!dice.once_in(3)).then_some(person);
     Command::PutPerson(Box::new(PutPerson::new(name.parse().unwrap(), record)))
 }
