@@ -153,6 +153,12 @@ pub const WRITE_HEDGES: &str = "holdfast_write_hedges_total";
 pub const COMPRESSION_BODIES: &str = "s3o_compression_bodies_total";
 pub const COMPRESSION_SAVED: &str = "s3o_compression_saved_bytes_total";
 pub const READ_HEDGES: &str = "s3o_read_hedges_total";
+pub const PARALLEL_RANGES: &str = "holdfast_parallel_ranges_total";
+pub const READ_AHEAD_BLOCKS: &str = "holdfast_read_ahead_blocks_total";
+pub const READ_AHEAD_HITS: &str = "holdfast_read_ahead_hits_total";
+pub const CUT_PUTS: &str = "holdfast_cut_puts_total";
+pub const EXTRA_UNREAD: &str = "holdfast_extra_unread_bytes_total";
+pub const EXTRA_REFUSALS: &str = "holdfast_extra_refusals_total";
 pub const CACHE_HITS: &str = "s3o_cache_hits_total";
 pub const CACHE_MISSES: &str = "s3o_cache_misses_total";
 pub const CACHE_EVICTIONS: &str = "s3o_cache_evictions_total";
@@ -726,6 +732,36 @@ pub const CATALOGUE: &[Metric] = &[
         READ_HEDGES,
         &[],
         "Reads sent to a second replica because the first was slow.",
+    ),
+    counter(
+        PARALLEL_RANGES,
+        &[],
+        "Parallel ranges that long downloads have requested from providers.",
+    ),
+    counter(
+        READ_AHEAD_BLOCKS,
+        &[],
+        "Blocks that were read ahead for clients that request successive ranges.",
+    ),
+    counter(
+        READ_AHEAD_HITS,
+        &[],
+        "Range requests that were served from blocks that were read ahead.",
+    ),
+    counter(
+        CUT_PUTS,
+        &[],
+        "PUTs whose body was cut into blobs that are sent to providers in parallel.",
+    ),
+    counter(
+        EXTRA_UNREAD,
+        &[],
+        "Bytes that parallel ranges and read-ahead requested from providers, and discarded before a client took them.",
+    ),
+    counter(
+        EXTRA_REFUSALS,
+        &["kind", "reason"],
+        "Client requests that were refused extra requests; kind is `parallel_ranges`, `read_ahead` or `cut_put`, and reason is `tight_budget`, `share_spent`, `memory`, `connections`, `request_budget`, `quota` or `slow_uplink`.",
     ),
     counter(
         CACHE_HITS,

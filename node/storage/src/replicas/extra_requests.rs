@@ -2,20 +2,25 @@
 //!
 //! Such a request goes only to a provider, only while none of its budgets is tight, and only within a small share of
 //! each budget. Its memory is spare body memory, which the caller takes without waiting. A refusal is never an error:
-//! the caller continues with one request at a time.
+//! the caller reports it (`refusals`), and continues with one request at a time.
 //!
 //! The bytes of ranges and blocks are debited when their get starts, and refunded as the client takes them. So the share
 //! pays only for bytes that were fetched in vain, and covers those in flight even if every client disconnects.
+
+mod refusals;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use node_common::names;
 use parking_lot::Mutex;
 use raft_types::BackendId;
 use raft_types::records::{Counts, Resource};
 use tokio::time::Instant;
 
+use self::refusals::ExtraStops;
+pub(crate) use self::refusals::{ExtraKind, ExtraRefusal};
 use super::Backends;
 use crate::usage::Account;
 
@@ -48,13 +53,14 @@ impl Default for ExtraSizes {
     }
 }
 
-/// This node's settings for extra requests.
+/// This node's settings for extra requests, and the reasons for which it refuses them.
 #[derive(Debug, Default)]
 pub(crate) struct ExtraRequests {
     is_off: AtomicBool,
     sizes: Mutex<ExtraSizes>,
     backend_timeout: Mutex<Option<Duration>>,
     cutting_resumes_at: Mutex<Option<Instant>>,
+    stops: ExtraStops,
 }
 
 impl ExtraRequests {
@@ -107,6 +113,15 @@ impl ExtraDebit {
     }
 }
 
+impl Drop for ExtraDebit {
+    fn drop(&mut self) {
+        let unread = self.unrefunded.get_mut().egress;
+        if unread > 0 {
+            metrics::counter!(names::EXTRA_UNREAD).increment(unread);
+        }
+    }
+}
+
 impl Backends {
     pub(crate) fn extra_requests(&self) -> &ExtraRequests {
         &self.extra_requests
@@ -138,19 +153,27 @@ impl Backends {
 
     /// Whether the backend may get extra requests at all. Spends nothing.
     pub(crate) fn allows_extra(&self, id: BackendId) -> bool {
-        self.account_for_extra(id, Counts::default()).is_some()
+        self.check_extra(id).is_ok()
+    }
+
+    /// Like [`allows_extra`](Self::allows_extra), with the reason.
+    pub(crate) fn check_extra(&self, id: BackendId) -> Result<(), ExtraRefusal> {
+        self.account_for_extra(id, Counts::default()).map(drop)
     }
 
     /// Whether one extra request may be sent now. If so, `cost` is debited from the share of each budget.
     pub(crate) fn admit_extra(&self, id: BackendId, cost: Counts) -> bool {
-        self.debit_extra(id, cost).is_some()
+        self.debit_extra(id, cost).is_ok()
     }
 
-    /// Like [`admit_extra`](Self::admit_extra), for a get whose bytes a client may still take.
-    pub(crate) fn debit_extra(&self, id: BackendId, cost: Counts) -> Option<ExtraDebit> {
+    /// Like [`admit_extra`](Self::admit_extra), with the reason. The debit lets a get refund the bytes that a client takes.
+    pub(crate) fn debit_extra(&self, id: BackendId, cost: Counts) -> Result<ExtraDebit, ExtraRefusal> {
         let account = self.account_for_extra(id, cost)?;
         let debited_at = account.now_ms();
-        account.try_spend_extra(cost).then(|| ExtraDebit {
+        if !account.try_spend_extra(cost) {
+            return Err(ExtraRefusal::ShareSpent(id));
+        }
+        Ok(ExtraDebit {
             account,
             debited_at,
             unrefunded: Mutex::new(cost),
@@ -159,10 +182,8 @@ impl Backends {
 
     /// Whether a body may be cut into several blobs. That multiplies the requests for the whole life of the object,
     /// which no share of one month's budget could bound.
-    pub(crate) fn allows_cutting(&self, id: BackendId) -> bool {
-        let Some(account) = self.account_for_extra(id, Counts::default()) else {
-            return false;
-        };
+    pub(crate) fn check_cutting(&self, id: BackendId) -> Result<(), ExtraRefusal> {
+        let account = self.account_for_extra(id, Counts::default())?;
         let settings = account.settings();
         let is_limited = |resource| {
             settings
@@ -170,18 +191,27 @@ impl Backends {
                 .iter()
                 .any(|budget| budget.limit.covers(resource))
         };
-        !Resource::REQUESTS.into_iter().any(is_limited) && !self.extra_requests.is_cutting_paused()
+        if Resource::REQUESTS.into_iter().any(is_limited) {
+            return Err(ExtraRefusal::RequestBudget(id));
+        }
+        if self.extra_requests.is_cutting_paused() {
+            return Err(ExtraRefusal::SlowUplink);
+        }
+        Ok(())
     }
 
     /// The backend's account, if the setting is on, it is a provider, and `cost` would leave no budget tight.
-    fn account_for_extra(&self, id: BackendId, cost: Counts) -> Option<Arc<Account>> {
+    fn account_for_extra(&self, id: BackendId, cost: Counts) -> Result<Arc<Account>, ExtraRefusal> {
         if self.extra_requests.is_off.load(Ordering::Relaxed) {
-            return None;
+            return Err(ExtraRefusal::NotApplicable);
         }
-        let attached = self.get(id).filter(|attached| self.is_provider(attached))?;
+        let provider = self.get(id).filter(|attached| self.is_provider(attached));
+        let attached = provider.ok_or(ExtraRefusal::NotApplicable)?;
         let account = self.usage().account(attached.backend.name());
         let left = account.left_of_all_after(cost);
-        let is_tight = left.is_ahead || left.is_in_last_quarter();
-        (!is_tight).then_some(account)
+        if left.is_ahead || left.is_in_last_quarter() {
+            return Err(ExtraRefusal::TightBudget(id));
+        }
+        Ok(account)
     }
 }

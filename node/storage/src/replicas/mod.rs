@@ -25,7 +25,7 @@ mod write;
 
 pub use attach::{AttachError, Attachment, enter, was_removed};
 pub use attached::{AttachedBackend, Backends};
-pub(crate) use extra_requests::ExtraDebit;
+pub(crate) use extra_requests::{ExtraDebit, ExtraKind, ExtraRefusal};
 pub use health::condition::Condition;
 pub use health::idle_check::Liveness;
 pub(crate) use health::slowness::{DiskFault, StallTimer};

@@ -55,3 +55,18 @@ pub(crate) fn lines() -> Vec<serde_json::Value> {
         .map(|line| serde_json::from_str(line).expect("an object"))
         .collect()
 }
+
+/// The `reason` field of each of this thread's lines whose message starts with `prefix`.
+pub(crate) fn reasons(prefix: &str) -> Vec<String> {
+    let mut reasons = Vec::new();
+    for line in lines() {
+        let fields = &line["fields"];
+        if fields["message"]
+            .as_str()
+            .is_some_and(|text| text.starts_with(prefix))
+        {
+            reasons.push(fields["reason"].as_str().expect("a reason").to_owned());
+        }
+    }
+    reasons
+}

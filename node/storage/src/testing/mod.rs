@@ -19,6 +19,8 @@
 )]
 
 mod body;
+#[cfg(test)]
+pub(crate) mod counters;
 mod findings;
 mod levels;
 #[cfg(test)]

@@ -117,7 +117,7 @@ impl ObjectBody {
         let memory = reading.source.budget.take(reserved).await?;
 
         // Serve a short range from the blocks that were read ahead.
-        if floor.is_none() && read_ahead::applies(&reading.source, &reading.unopened.pieces, &range) {
+        if floor.is_none() && read_ahead::admit(&reading.source, &reading.unopened.pieces, &range) {
             let read = read_ahead::read(&mut reading.source, view, &reading.unopened.pieces, range);
             if let Some(chunks) = Box::pin(read).await {
                 return Ok(Self::streamed(

@@ -10,7 +10,7 @@ use node_backend::Taken;
 
 use super::put::WriteTarget;
 use crate::objects::gateway::Gateway;
-use crate::replicas::{BlobBuffers, FailoverMemory, WriteMemory, WriteRoute};
+use crate::replicas::{BlobBuffers, ExtraKind, ExtraRefusal, FailoverMemory, WriteMemory, WriteRoute};
 
 /// For a buffered body, whose reservation already covers the write.
 pub(crate) fn prepaid(
@@ -37,14 +37,31 @@ pub(crate) fn try_parallel(
     if of.upload.is_some() || of.source_memory > 0 {
         return None;
     }
+    let backends = &gateway.parts.backends;
+    let reserved = reserve_parallel(gateway, user, of, length, route);
+    match &reserved {
+        Ok(_) => backends.note_extra_used(ExtraKind::CutPut, &route.backends_of(&of.record.name)),
+        Err(refusal) => backends.note_extra_refused(ExtraKind::CutPut, *refusal),
+    }
+    reserved.ok()
+}
+
+fn reserve_parallel(
+    gateway: &Gateway,
+    user: &Arc<str>,
+    of: &WriteTarget<'_>,
+    length: u64,
+    route: &mut WriteRoute,
+) -> Result<WriteMemory, ExtraRefusal> {
     let parts = &gateway.parts;
     let cut = parts
         .writer
         .cut(&parts.backends, route, &of.record.name, length)?;
-    let kept = parts.budget.take_spare(user, cut.kept_memory)?;
-    let extra = parts.budget.take_spare(user, cut.extra_memory())?;
+    let take = |bytes| parts.budget.take_spare(user, bytes).ok_or(ExtraRefusal::Memory);
+    let kept = take(cut.kept_memory)?;
+    let extra = take(cut.extra_memory())?;
     let buffers = BlobBuffers::reserve(&parts.backends, cut, extra)?;
-    Some(WriteMemory {
+    Ok(WriteMemory {
         parallel: Some(Box::new(buffers)),
         ..without_loan(Arc::new(kept))
     })

@@ -30,7 +30,7 @@ use tokio::time::Instant;
 use super::buffered_range::{BufferedRange, RangeReservation, RecallPolicy, Remainder};
 use super::reading::{MAX_STARTED, Reading, StartedPiece};
 use crate::objects::errors::read_failed;
-use crate::replicas::{ExtraDebit, PieceRead};
+use crate::replicas::{ExtraDebit, ExtraKind, ExtraRefusal, PieceRead};
 
 /// Ranges that the first get covers. By default that is 8 MiB, which most clients use as their part size.
 const FIRST_GET: u64 = 2;
@@ -62,6 +62,8 @@ pub(super) struct ParallelRanges {
     waits: Waits,
     /// Created with the first range.
     recall: Option<RecallPolicy>,
+    /// A refused range is tried again after every chunk, but the download counts as one refusal.
+    has_reported_refusal: bool,
 }
 
 /// How the time since the first chunk divides between the two sides of a download.
@@ -146,7 +148,8 @@ impl Reading {
         self.avoid_bad_replicas();
         while self.is_window_open() {
             self.refill().await?;
-            if !self.start_range() {
+            if let Err(refusal) = self.start_range() {
+                self.note_refusal(refusal);
                 break;
             }
         }
@@ -170,30 +173,33 @@ impl Reading {
         !self.started.is_empty() || !self.current.buffered.is_empty()
     }
 
-    /// Starts the first range of the next piece, and returns whether it could.
-    fn start_range(&mut self) -> bool {
-        let Some((provider, reservation)) = self.reserve_range() else {
-            return false;
-        };
-        let Some(end) = self
+    /// Reports the first refusal that leaves the download with one get at a time. A smaller window is no refusal.
+    fn note_refusal(&mut self, refusal: ExtraRefusal) {
+        if self.parallel.has_reported_refusal || refusal == ExtraRefusal::NotApplicable || self.holds_ranges()
+        {
+            return;
+        }
+        self.parallel.has_reported_refusal = true;
+        let backends = &self.source.reader.backends;
+        backends.note_extra_refused(ExtraKind::ParallelRanges, refusal);
+    }
+
+    /// Starts the first range of the next piece.
+    fn start_range(&mut self) -> Result<(), ExtraRefusal> {
+        let (provider, reservation) = self.reserve_range()?;
+        let end = self.parallel.end_of_range(self.next_piece()?);
+        let debit = self.debit_range(end, provider);
+        // Started ranges are refunded as the client takes them, so a smaller window may still fit.
+        if debit.is_err() && !self.holds_ranges() {
+            self.parallel.phase = Phase::Off;
+        }
+        let debit = debit?;
+        self.unopened.split_first(end);
+        let piece = self
             .unopened
             .pieces
-            .front()
-            .map(|piece| self.parallel.end_of_range(piece))
-        else {
-            return false;
-        };
-        let Some(debit) = self.debit_range(end, provider) else {
-            // Started ranges are refunded as the client takes them, so a smaller window may still fit.
-            if !self.holds_ranges() {
-                self.parallel.phase = Phase::Off;
-            }
-            return false;
-        };
-        self.unopened.split_first(end);
-        let Some(piece) = self.unopened.pieces.pop_front() else {
-            return false;
-        };
+            .pop_front()
+            .ok_or(ExtraRefusal::NotApplicable)?;
         // In its turn, the range may use every replica: see `claim_range` and `find_new_replicas`.
         let mut early = piece.clone();
         self.source.reader.restrict_failover(&mut early, provider);
@@ -206,12 +212,18 @@ impl Reading {
             .get_or_insert_with(|| RecallPolicy::new(share.clone(), length));
         let range = BufferedRange::start(piece, opening, reservation, debit, recall.clone());
         self.started.push_back(StartedPiece::Range(range));
-        true
+        let backends = &self.source.reader.backends;
+        backends.note_extra_used(ExtraKind::ParallelRanges, &[provider]);
+        Ok(())
+    }
+
+    fn next_piece(&self) -> Result<&PieceRead, ExtraRefusal> {
+        self.unopened.pieces.front().ok_or(ExtraRefusal::NotApplicable)
     }
 
     /// Debits the bytes of the next piece up to `end`, and a get if the piece must be cut there.
-    fn debit_range(&self, end: u64, provider: BackendId) -> Option<ExtraDebit> {
-        let range = &self.unopened.pieces.front()?.range;
+    fn debit_range(&self, end: u64, provider: BackendId) -> Result<ExtraDebit, ExtraRefusal> {
+        let range = &self.next_piece()?.range;
         let extra = Counts {
             get: u64::from(end < range.end),
             egress: end - range.start,
@@ -221,52 +233,64 @@ impl Reading {
     }
 
     /// The provider of the next piece and the resources for its first range, if it may start now.
-    fn reserve_range(&self) -> Option<(BackendId, RangeReservation)> {
-        let piece = self.unopened.pieces.front()?;
+    fn reserve_range(&self) -> Result<(BackendId, RangeReservation), ExtraRefusal> {
+        let piece = self.next_piece()?;
         let reader = &self.source.reader;
         let provider = reader.provider_for_ranges(piece)?;
         let length = self.parallel.end_of_range(piece) - piece.range.start;
         let needed = length + 2 * self.unopened.longest_chunk() + budget::streamed_get();
-        let memory = self.source.budget.take_spare_of_all(needed)?;
-        let connection = reader.backends.try_reserve_connection(provider).ok()?;
-        Some((provider, RangeReservation { memory, connection }))
+        let memory = self
+            .source
+            .budget
+            .take_spare_of_all(needed)
+            .ok_or(ExtraRefusal::Memory)?;
+        let Ok(connection) = reader.backends.try_reserve_connection(provider) else {
+            return Err(ExtraRefusal::Connections(provider));
+        };
+        Ok((provider, RangeReservation { memory, connection }))
     }
 
     /// The provider of the next piece, if parallel ranges are likely to read it.
-    fn expected_provider(&self) -> Option<BackendId> {
+    fn expected_provider(&self) -> Result<BackendId, ExtraRefusal> {
         if !matches!(self.parallel.phase, Phase::Probing | Phase::Parallel) {
-            return None;
+            return Err(ExtraRefusal::NotApplicable);
         }
         self.reserve_range().map(|(provider, _)| provider)
     }
 
     /// Whether the next piece should stay unopened, because a get for all of it could not be divided any more.
     pub(super) fn expects_ranges(&self) -> bool {
-        self.expected_provider().is_some()
+        self.expected_provider().is_ok()
     }
 
     /// Cuts the next piece where the probe's gets end.
     pub(super) fn cut_for_probe(&mut self) {
         if self.parallel.phase == Phase::Probing
-            && let Some(provider) = self.expected_provider()
-            && let Some(piece) = self.unopened.pieces.front()
+            && let Err(refusal) = self.try_cut_for_probe()
         {
-            // A piece that the budget cannot pay for must be refused before its first byte, not in the middle.
-            let whole = cost(Operation::Get, piece.length());
-            let bytes = FIRST_GET * self.parallel.range - self.parallel.delivered;
-            let end = self.parallel.end_of_get(piece, bytes);
-            let backends = &self.source.reader.backends;
-            if end == piece.range.end || !backends.affords(provider, whole) {
-                return;
-            }
-            // The bytes are the same as without the cut.
-            if backends.admit_extra(provider, cost(Operation::Get, 0)) {
-                self.unopened.split_first(end);
-                self.prefetch_window.note_held_back();
-            } else {
-                self.parallel.phase = Phase::Off;
-            }
+            self.note_refusal(refusal);
         }
+    }
+
+    fn try_cut_for_probe(&mut self) -> Result<(), ExtraRefusal> {
+        let provider = self.expected_provider()?;
+        let piece = self.next_piece()?;
+        // A piece that the budget cannot pay for must be refused before its first byte, not in the middle.
+        let whole = cost(Operation::Get, piece.length());
+        let bytes = FIRST_GET * self.parallel.range - self.parallel.delivered;
+        let end = self.parallel.end_of_get(piece, bytes);
+        let backends = &self.source.reader.backends;
+        if end == piece.range.end || !backends.affords(provider, whole) {
+            return Ok(());
+        }
+        // The bytes are the same as without the cut.
+        if let Err(refusal) = backends.debit_extra(provider, cost(Operation::Get, 0)) {
+            self.parallel.phase = Phase::Off;
+            return Err(refusal);
+        }
+        self.unopened.split_first(end);
+        self.prefetch_window.note_held_back();
+        Ok(())
     }
 
     /// Makes a range the current piece. Opens the rest again if the range has failed or given up its memory.

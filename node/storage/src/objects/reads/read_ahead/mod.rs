@@ -23,6 +23,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use node_backend::Operation;
 use node_backend::meter::cost;
+use node_common::names;
 use parking_lot::Mutex;
 use raft_types::records::Content;
 use tokio::time::Instant;
@@ -31,7 +32,7 @@ use self::block::Block;
 use self::history::ReadHistory;
 use super::source::ContentSource;
 use crate::metadata::RequestView;
-use crate::replicas::{BlobReader, PieceRead};
+use crate::replicas::{BlobReader, ExtraKind, ExtraRefusal, PieceRead};
 
 /// Blocks end less than this many block lengths beyond the range that starts them.
 const WINDOW_BLOCKS: u64 = 2;
@@ -71,19 +72,24 @@ struct PlannedBlock {
     piece: PieceRead,
 }
 
-/// Whether a read of `range`, which starts with `pieces`, may use or start blocks.
-pub(super) fn applies(source: &ContentSource, pieces: &VecDeque<PieceRead>, range: &Range<u64>) -> bool {
+/// Whether a read of `range`, which starts with `pieces`, may use or start blocks. Reports a provider's refusal.
+pub(super) fn admit(source: &ContentSource, pieces: &VecDeque<PieceRead>, range: &Range<u64>) -> bool {
     let reader = &source.reader;
     let length = range.end - range.start;
     // Blocks that are too long for the cache would keep their ranges out of it.
     let bypasses_cache = || reader.caches(length) && !reader.caches(block_length(reader));
-    source.is_for_client()
-        && length < source.size
-        && length <= block_length(reader)
-        && !bypasses_cache()
-        && pieces
-            .iter()
-            .all(|piece| reader.provider_for_ranges(piece).is_some())
+    let qualifies =
+        source.is_for_client() && length < source.size && length <= block_length(reader) && !bypasses_cache();
+    if !qualifies {
+        return false;
+    }
+    let refusal = pieces
+        .iter()
+        .find_map(|piece| reader.provider_for_ranges(piece).err());
+    if let Some(refusal) = refusal {
+        reader.backends.note_extra_refused(ExtraKind::ReadAhead, refusal);
+    }
+    refusal.is_none()
 }
 
 /// Records a read of `range` and reads ahead of it. Returns its bytes if blocks have all of them.
@@ -129,6 +135,7 @@ pub(super) async fn read(
     for block in &blocks {
         block.refund(&range);
     }
+    metrics::counter!(names::READ_AHEAD_HITS).increment(1);
     Some(chunks)
 }
 
@@ -226,7 +233,14 @@ impl ObjectReadAhead {
                 continue;
             }
             let unrequested = overlap(&block.span, &(requested_end..u64::MAX));
-            if self.try_start(source, block, unrequested, window).is_none() {
+            if let Err(refusal) = self.try_start(source, block, unrequested, window) {
+                // A smaller window is no refusal.
+                if self.blocks.is_empty() {
+                    source
+                        .reader
+                        .backends
+                        .note_extra_refused(ExtraKind::ReadAhead, refusal);
+                }
                 break;
             }
         }
@@ -238,19 +252,20 @@ impl ObjectReadAhead {
         mut block: PlannedBlock,
         unrequested: u64,
         window: u64,
-    ) -> Option<()> {
+    ) -> Result<(), ExtraRefusal> {
         let backends = &source.reader.backends;
         let provider = source.reader.provider_for_ranges(&block.piece)?;
         if !self.history.allows_unread(unrequested, window) {
-            return None;
+            return Err(ExtraRefusal::NotApplicable);
         }
-        let memory = block::reserve(source, &block.piece)?;
+        let memory = block::reserve(source, &block.piece).ok_or(ExtraRefusal::Memory)?;
         let debit =
             backends.debit_extra(provider, cost(Operation::Get, block.span.end - block.span.start))?;
         source.reader.restrict_failover(&mut block.piece, provider);
         self.history.add_unread(unrequested);
         self.blocks.push(Block::start(source, block, memory, debit));
-        Some(())
+        backends.note_extra_used(ExtraKind::ReadAhead, &[provider]);
+        Ok(())
     }
 
     /// The blocks of `range` in order, if they cover it. Removes those whose end it reaches.

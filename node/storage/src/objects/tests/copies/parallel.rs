@@ -8,7 +8,7 @@ use api_s3::port::{
 };
 use md5::{Digest, Md5};
 use node_backend::BodyMemory;
-use node_common::{Budget, ClassDefinition, CompressionSettings};
+use node_common::{Budget, ClassDefinition, CompressionSettings, names};
 use raft_machine::queries;
 use raft_types::records::{Coding, Limit, Resource, StorageClass};
 use sha2::Sha256;
@@ -17,7 +17,8 @@ use tokio::task::JoinHandle;
 use super::*;
 use crate::objects::BodyBudget;
 use crate::replicas::{ListedBackend, StoragePolicy};
-use crate::testing::{Feeder, TestBody, hit_limit, key_of, until};
+use crate::testing::counters::Counters;
+use crate::testing::{Feeder, TestBody, hit_limit, key_of, log, until};
 
 /// Stands for one MiB in the default sizes.
 const UNIT: usize = 16 << 10;
@@ -340,6 +341,46 @@ async fn settings_that_prevent_cutting() {
     assert_eq!(blobs_after_put(&world, CUT).await, 3, "three spare connections");
     world.attached.set_extra_requests(false);
     assert_eq!(blobs_after_put(&world, CUT).await, 1, "server.extra_requests");
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn cuts_and_refusals_are_counted_and_each_reason_is_logged_once() {
+    let world = providers(3).await;
+    let original = StoragePolicy::clone(&world.attached.policy());
+    let _log = log::keep();
+    let counters = Counters::default();
+    let _recording = counters.record();
+    let is_refused_twice = async |reason: &str| {
+        store(&world, "k", CUT).await;
+        store(&world, "k", CUT).await;
+        counters.get(names::EXTRA_REFUSALS, &["cut_put", reason]) == 2
+    };
+
+    // Neither a short body nor one for a disk is a refusal.
+    store(&world, "k", CUT).await;
+    store(&world, "k", 16 * UNIT).await;
+    world.change_policy(|policy| policy.backends[1].is_provider = false);
+    store(&world, "k", CUT).await;
+    assert_eq!(counters.get(names::EXTRA_REFUSALS, &["cut_put"]), 0);
+    world.attached.set_policy(original.clone());
+
+    world.change_policy(|policy| limit(policy, 2, Resource::Put));
+    assert!(is_refused_twice("request_budget").await);
+    world.attached.set_policy(original.clone());
+    world.attached.share_connections(&original.backends[0].name, 4);
+    assert!(is_refused_twice("connections").await);
+    world
+        .attached
+        .extra_requests()
+        .pause_cutting(Duration::from_hours(1));
+    assert!(is_refused_twice("slow_uplink").await);
+
+    assert_eq!(counters.get(names::CUT_PUTS, &[]), 1);
+    assert_eq!(
+        log::reasons("cut PUTs stopped"),
+        ["request_budget", "connections", "slow_uplink"]
+    );
     world.finish().await;
 }
 

@@ -10,7 +10,7 @@ use futures_util::StreamExt;
 use node_backend::fault::Faulty;
 use node_backend::limit::{Limit, LimitOptions};
 use node_backend::{Backend, BodyMemory};
-use node_common::Budget;
+use node_common::{Budget, names};
 use parking_lot::Mutex;
 use raft_types::records::{self, Resource};
 use tokio::time::{pause, resume, sleep, timeout};
@@ -20,6 +20,8 @@ use super::*;
 use crate::objects::tests::compression;
 use crate::objects::{BodyBudget, ObjectBody};
 use crate::replicas::AttachedBackend;
+use crate::testing::counters::Counters;
+use crate::testing::log;
 
 const UNIT: u64 = 2 * CHUNK;
 const LENGTH: u64 = 48 * UNIT;
@@ -624,4 +626,68 @@ async fn range_fails_over_to_a_tight_budget_only_in_its_turn() {
         assert_eq!(rig.world.backends[0].script.fired(rule), 1);
         rig.world.shutdown().await;
     }
+}
+
+#[tokio::test]
+async fn ranges_and_their_unread_bytes_are_counted() {
+    let rig = Rig::new(Options::default()).await;
+    let counters = Counters::default();
+    let _recording = counters.record();
+    rig.read(0..LENGTH).await;
+    assert_eq!(counters.get(names::PARALLEL_RANGES, &[]), 10);
+    assert_eq!(counters.get(names::EXTRA_UNREAD, &[]), 0);
+
+    drop(rig.paused_client().await);
+    assert_eq!(counters.get(names::PARALLEL_RANGES, &[]), 10 + 4);
+    assert_eq!(counters.get(names::EXTRA_UNREAD, &[]), 4 * 4 * UNIT);
+
+    rig.read_serially(0..LENGTH).await;
+    assert_eq!(counters.get(names::EXTRA_REFUSALS, &[]), 0);
+    rig.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn each_refused_download_is_counted_and_the_first_is_logged() {
+    let memory = BodyMemory::new(16 << 20);
+    let rig = Rig::new(Options {
+        budget: BodyBudget::new(memory.clone()),
+        ..blobs_of(8)
+    })
+    .await;
+    let _log = log::keep();
+    let counters = Counters::default();
+    let _recording = counters.record();
+    let others = memory.try_take(memory.size() / 2).unwrap();
+    rig.read(0..LENGTH).await;
+    rig.read(0..LENGTH).await;
+    assert_eq!(
+        counters.get(names::EXTRA_REFUSALS, &["parallel_ranges", "memory"]),
+        2
+    );
+    drop(others);
+
+    leave_extra_share(&rig.world, 0);
+    rig.read(0..LENGTH).await;
+    assert_eq!(
+        counters.get(names::EXTRA_REFUSALS, &["parallel_ranges", "share_spent"]),
+        1
+    );
+    assert_eq!(counters.get(names::PARALLEL_RANGES, &[]), 0);
+    assert_eq!(log::reasons("parallel ranges stopped"), ["memory", "share_spent"]);
+    let name = rig.world.attached.policy().backends[0].name.to_string();
+    let mut lines = log::lines();
+    lines.retain(|line| line["fields"]["reason"] == "share_spent");
+    assert_eq!(lines[0]["fields"]["backend"], name);
+    rig.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_smaller_window_is_no_refusal() {
+    let rig = Rig::new(Options::default()).await;
+    leave_extra_share(&rig.world, 9 * UNIT);
+    let counters = Counters::default();
+    let _recording = counters.record();
+    assert_eq!(rig.read(0..LENGTH).await.gets, 11);
+    assert_eq!(counters.get(names::EXTRA_REFUSALS, &[]), 0);
+    rig.world.shutdown().await;
 }

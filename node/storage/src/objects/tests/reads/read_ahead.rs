@@ -4,11 +4,13 @@ use std::ops::Range;
 
 use futures_util::StreamExt;
 use node_backend::BodyMemory;
+use node_common::names;
 use raft_types::records::Counts;
 
 use super::*;
 use crate::objects::BodyBudget;
-use crate::testing::until;
+use crate::testing::counters::Counters;
+use crate::testing::{log, until};
 
 /// The length of a client's range. Eight of them fill a block, as 128 KiB do by default.
 const STEP: u64 = CHUNK;
@@ -376,5 +378,38 @@ async fn cached_blocks_serve_any_range_that_they_cover() {
     let inside = BLOCK + 5_000..BLOCK + 9_000;
     let across = 2 * BLOCK - 1..3 * BLOCK + 1;
     assert_eq!(fixture.read([inside, across]).await.get, 0);
+    fixture.world.finish().await;
+}
+
+#[tokio::test]
+async fn blocks_and_their_hits_are_counted() {
+    let fixture = Fixture::new(4).await;
+    let counters = Counters::default();
+    let _recording = counters.record();
+    fixture.read(scan(0, 32)).await;
+    assert_eq!(counters.get(names::READ_AHEAD_BLOCKS, &[]), 4);
+    assert_eq!(counters.get(names::READ_AHEAD_HITS, &[]), 30);
+    assert_eq!(counters.get(names::EXTRA_UNREAD, &[]), 0);
+    assert_eq!(counters.get(names::EXTRA_REFUSALS, &[]), 0);
+    fixture.world.finish().await;
+}
+
+#[tokio::test]
+async fn each_refused_range_is_counted_and_the_first_is_logged() {
+    let memory = BodyMemory::new(12 << 20);
+    let fixture = Fixture::with(with_memory(&memory), 4).await;
+    let _log = log::keep();
+    let counters = Counters::default();
+    let _recording = counters.record();
+    let _others = memory.take(4 << 20).await;
+    // The first two ranges are no run yet.
+    fixture.read(scan(0, 16)).await;
+    assert_eq!(counters.get(names::EXTRA_REFUSALS, &["read_ahead", "memory"]), 14);
+
+    // Disks never qualify.
+    fixture.set_providers(false);
+    fixture.read(scan(16 * STEP, 4)).await;
+    assert_eq!(counters.get(names::EXTRA_REFUSALS, &[]), 14);
+    assert_eq!(log::reasons("read-ahead stopped"), ["memory"]);
     fixture.world.finish().await;
 }

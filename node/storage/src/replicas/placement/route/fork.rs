@@ -9,35 +9,43 @@ use node_backend::backoff;
 use raft_types::{BackendId, BucketName};
 
 use super::WriteRoute;
+use crate::replicas::extra_requests::ExtraRefusal;
 
 /// How often one blob's put to a provider is repeated at most: the retries, and once after an idle connection closed.
 const MOST_REPEATS: usize = backoff::RETRIES as usize + 1;
 
 impl WriteRoute {
-    /// The providers that would receive blobs of `blob_bytes`. `None` if the body must not be cut into such blobs.
+    /// The providers that would receive blobs of `blob_bytes`, unless the body must not be cut into such blobs.
     pub(crate) fn providers_for_cut(
         &mut self,
         bucket: &BucketName,
         blob_bytes: u64,
-    ) -> Option<Vec<BackendId>> {
+    ) -> Result<Vec<BackendId>, ExtraRefusal> {
         // The length of a put affects the choice. The blob of a body that is not cut is longer, and replaces this.
         self.longest_put = self.longest_put.max(blob_bytes);
         let chosen = self.first_choice();
+        let never_qualifies =
+            |id: &BackendId| self.backends.check_extra(*id) == Err(ExtraRefusal::NotApplicable);
+        if chosen.is_empty() || chosen.iter().any(never_qualifies) {
+            return Err(ExtraRefusal::NotApplicable);
+        }
 
         // A quota must also fit the additional footers, and a retry.
         let bytes = self.stored_bytes() + blob_bytes;
-        let suits = |id: &BackendId| {
-            let has_room = self.active().any(|one| one.backend == *id && one.has_room(bytes));
-            has_room && self.backends.allows_cutting(*id)
-        };
+        for &id in &chosen {
+            self.backends.check_cutting(id)?;
+            if !self.active().any(|one| one.backend == id && one.has_room(bytes)) {
+                return Err(ExtraRefusal::Quota(id));
+            }
+        }
 
         // A failover, the off-site copy, a drain or a transition can take the blobs to any other backend of the bucket.
-        let tolerates =
-            |id: BackendId| self.backends.are_disks([id].into_iter()) || self.backends.allows_cutting(id);
-        let is_allowed = !chosen.is_empty()
-            && chosen.iter().all(suits)
-            && self.backends_of(bucket).into_iter().all(tolerates);
-        is_allowed.then_some(chosen)
+        for id in self.backends_of(bucket) {
+            if !self.backends.are_disks([id].into_iter()) {
+                self.backends.check_cutting(id)?;
+            }
+        }
+        Ok(chosen)
     }
 
     /// The most attempts of one blob that a commit or a rebuild may have to name: one on every backend of the bucket,
@@ -50,7 +58,7 @@ impl WriteRoute {
     }
 
     /// The attached backends that may ever hold a blob of the bucket, in any class or as the off-site copy.
-    fn backends_of(&self, bucket: &BucketName) -> Vec<BackendId> {
+    pub(crate) fn backends_of(&self, bucket: &BucketName) -> Vec<BackendId> {
         let policy = self.backends.policy();
         let own = policy.buckets.get(bucket);
         let mut ids = Vec::new();

@@ -6,6 +6,7 @@ use raft_types::ids::{BackendId, BlobId};
 use tokio::sync::watch;
 
 use super::{BlobReader, PieceStream};
+use crate::replicas::extra_requests::ExtraRefusal;
 use crate::replicas::read::pieces::PieceRead;
 
 /// Signals that the client has begun to wait for a parallel range or a read-ahead block.
@@ -31,16 +32,17 @@ impl ClaimSignal {
 impl BlobReader {
     /// The provider that would serve the piece, if it may be read in parallel ranges. Compressed frames and shards
     /// span many chunks, so their ranges would overlap.
-    pub(crate) fn provider_for_ranges(&self, piece: &PieceRead) -> Option<BackendId> {
+    pub(crate) fn provider_for_ranges(&self, piece: &PieceRead) -> Result<BackendId, ExtraRefusal> {
         let has_shards = piece.replicas.iter().any(|replica| replica.shard.is_some());
         if has_shards || piece.content.frame.compression.is_some() || piece.range.is_empty() {
-            return None;
+            return Err(ExtraRefusal::NotApplicable);
         }
         let mut replicas = piece.replicas.clone();
         self.backends
             .read_order(&mut replicas, piece.range.end - piece.range.start);
-        let best = replicas.first()?.backend;
-        self.backends.allows_extra(best).then_some(best)
+        let best = replicas.first().ok_or(ExtraRefusal::NotApplicable)?.backend;
+        self.backends.check_extra(best)?;
+        Ok(best)
     }
 
     /// Removes the replicas to which a range or block from `provider` must not fail over, such as those with a tight budget.

@@ -8,6 +8,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::cut::BodyCut;
 use crate::replicas::attached::Backends;
+use crate::replicas::extra_requests::ExtraRefusal;
 
 /// An estimate of the header and footer that one more blob adds.
 const BLOB_OVERHEAD: u64 = 1024;
@@ -34,18 +35,26 @@ enum Window {
 }
 
 impl BlobBuffers {
-    /// `extra_memory` is a grant of [`BodyCut::extra_memory`]. `None` if a provider has no connections or budget to
+    /// `extra_memory` is a grant of [`BodyCut::extra_memory`]. Refuses if a provider has no connections or budget to
     /// spare.
-    pub(crate) fn reserve(backends: &Backends, cut: BodyCut, extra_memory: Taken) -> Option<Self> {
+    pub(crate) fn reserve(
+        backends: &Backends,
+        cut: BodyCut,
+        extra_memory: Taken,
+    ) -> Result<Self, ExtraRefusal> {
         // The last blob's puts wait for the earlier blobs, so they must never hold all of a provider's connections.
-        let connections = backends.try_reserve_connections(&cut.providers.repeat(cut.window), 0)?;
+        let mut connections = Vec::new();
+        for &provider in &cut.providers {
+            let reserved = backends.try_reserve_connections(&vec![provider; cut.window], 0);
+            connections.extend(reserved.ok_or(ExtraRefusal::Connections(provider))?);
+        }
         let extra_put = cost(Operation::Put, BLOB_OVERHEAD);
-        for provider in &cut.providers {
-            if !(1..cut.count).all(|_| backends.admit_extra(*provider, extra_put)) {
-                return None;
+        for &provider in &cut.providers {
+            for _ in 1..cut.count {
+                backends.debit_extra(provider, extra_put)?;
             }
         }
-        Some(Self {
+        Ok(Self {
             pool: BodyMemory::new(cut.buffer_bytes + cut.extra_memory()),
             window: Mutex::new(Window::Open {
                 _memory: extra_memory,

@@ -5,6 +5,7 @@ use node_crypto::footer::MAX_FOOTER_LEN;
 use raft_types::{BackendId, BucketName, limits};
 
 use crate::replicas::attached::Backends;
+use crate::replicas::extra_requests::ExtraRefusal;
 use crate::replicas::placement::route::WriteRoute;
 use crate::replicas::write::writer::BlobWriter;
 
@@ -35,20 +36,20 @@ impl BodyCut {
 }
 
 impl BlobWriter {
-    /// Cuts a body of `length` bytes into equal blobs of whole chunks. `None` if it must be written as it is.
+    /// Cuts a body of `length` bytes into equal blobs of whole chunks, unless it must be written as it is.
     pub(crate) fn cut(
         &self,
         backends: &Backends,
         route: &mut WriteRoute,
         bucket: &BucketName,
         length: u64,
-    ) -> Option<BodyCut> {
+    ) -> Result<BodyCut, ExtraRefusal> {
         let sizes = backends.extra_requests().sizes();
         let longest = sizes.cut_blob.min(self.blob_bytes());
         // A compressed body must be one blob.
         let may_be_compressed = route.compression.is_some() && length <= MAX_CONTENT_LEN;
         if length <= sizes.cut_above.max(longest) || length > sizes.cut_up_to || may_be_compressed {
-            return None;
+            return Err(ExtraRefusal::NotApplicable);
         }
 
         let equal_share = length.div_ceil(length.div_ceil(longest));
@@ -59,7 +60,7 @@ impl BlobWriter {
 
         let attempts = count * route.most_attempts_per_blob(bucket);
         if count > limits::INLINE_BLOBS || attempts > limits::ATTEMPTS {
-            return None;
+            return Err(ExtraRefusal::NotApplicable);
         }
 
         // `erasure_min_size` applies to blobs, so cutting must not take the object below it.
@@ -70,13 +71,13 @@ impl BlobWriter {
             .values()
             .filter(|class| class.coding.is_some());
         if coded.any(|class| last_bytes < class.min_size && class.min_size <= route.stored_bytes()) {
-            return None;
+            return Err(ExtraRefusal::NotApplicable);
         }
 
         // The tags of the smallest chunks add a 256th.
         let stored = blob_bytes + blob_bytes / 128 + u64::from(MAX_FOOTER_LEN);
         let buffer_bytes = stored + route.factor() as u64 * self.put_memory();
-        Some(BodyCut {
+        Ok(BodyCut {
             blob_bytes,
             count,
             window: count.min(WINDOW),

@@ -10,11 +10,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::replicas::attached::Backends;
+use crate::replicas::extra_requests::{ExtraKind, ExtraRefusal};
 
 /// A response is late after this time, or after half of `server.backend_timeout` if that is shorter.
 const LONGEST_WAIT: Duration = Duration::from_secs(15);
 
-/// How long this node then cuts no body.
+/// How long this node then cuts no body. The log line of `ExtraRefusal::SlowUplink` states it.
 const PAUSE: Duration = Duration::from_hours(1);
 
 /// Times a blob from its last byte until it is stored, fails or is cancelled.
@@ -40,6 +41,8 @@ impl Drop for ResponseWait {
             .map_or(LONGEST_WAIT, |timeout| LONGEST_WAIT.min(timeout / 2));
         if self.began.elapsed() > limit {
             extra.pause_cutting(PAUSE);
+            self.backends
+                .note_extra_stopped(ExtraKind::CutPut, ExtraRefusal::SlowUplink);
         }
     }
 }
@@ -49,6 +52,7 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
+    use crate::testing::log;
 
     #[tokio::test(start_paused = true)]
     async fn a_late_response_pauses_cutting_for_an_hour() {
@@ -61,6 +65,21 @@ mod tests {
         }
         advance(PAUSE).await;
         assert!(!backends.extra_requests().is_cutting_paused());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn late_responses_log_one_warning() {
+        let _log = log::keep();
+        let backends = Arc::new(Backends::default());
+        let waits = [ResponseWait::begin(&backends), ResponseWait::begin(&backends)];
+        advance(2 * LONGEST_WAIT).await;
+        drop(waits);
+        assert_eq!(log::reasons("cut PUTs stopped"), ["slow_uplink"]);
+        assert_eq!(log::lines()[0]["level"], "WARN");
+
+        advance(PAUSE).await;
+        backends.note_extra_used(ExtraKind::CutPut, &[]);
+        assert_eq!(log::reasons("cut PUTs resumed"), ["slow_uplink"]);
     }
 
     #[tokio::test(start_paused = true)]
