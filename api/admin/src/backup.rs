@@ -2,32 +2,36 @@
 //! message.
 
 use bytes::Bytes;
+use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt, stream};
 use tonic::{Status, Streaming};
 
-use crate::port::{Backup, Error};
-use crate::status::CallError;
-use crate::wire::backup_piece::Piece;
-use crate::wire::{BackupEnd, BackupPiece};
+use crate::error::CallError;
+use crate::proto::backup_piece::Piece;
+use crate::proto::{BackupEnd, BackupPiece, ConfirmBackupRequest};
 
-/// Encodes a backup as a stream of messages.
-pub(super) fn pieces(
-    backup: Backup<impl Stream<Item = Result<Bytes, Error>> + Send + 'static>,
-) -> impl Stream<Item = Result<BackupPiece, Status>> + Send + 'static {
-    let Backup { index, content } = backup;
+/// An outgoing backup stream.
+pub type BackupStream = BoxStream<'static, Result<BackupPiece, Status>>;
+
+/// Encodes a backup as a stream of messages. `index` is that of the last log entry included.
+pub fn backup_stream(
+    index: u64,
+    content: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
+) -> BackupStream {
     let state = Some((Box::pin(content), 0));
-    stream::unfold(state, move |state| async move {
+    let pieces = stream::unfold(state, move |state| async move {
         let (mut content, length) = state?;
         let (piece, state) = match content.next().await {
             Some(Ok(bytes)) => {
                 let length = length + bytes.len() as u64;
-                (Ok(Piece::Content(bytes)), Some((content, length)))
+                (Ok(Piece::Content(bytes.into())), Some((content, length)))
             }
-            Some(Err(error)) => (Err(Status::from(error)), None),
+            Some(Err(status)) => (Err(status), None),
             None => (Ok(Piece::End(BackupEnd { length, index })), None),
         };
         Some((piece.map(|piece| BackupPiece { piece: Some(piece) }), state))
-    })
+    });
+    pieces.boxed()
 }
 
 /// An incoming backup stream.
@@ -40,7 +44,8 @@ pub struct BackupPieces {
 }
 
 impl BackupPieces {
-    pub(super) fn new(messages: Streaming<BackupPiece>) -> Self {
+    /// Reads the response to `Backup`.
+    pub fn new(messages: Streaming<BackupPiece>) -> Self {
         Self {
             messages,
             length: 0,
@@ -52,7 +57,7 @@ impl BackupPieces {
     ///
     /// # Errors
     /// The stream failed or ended early.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, CallError> {
+    pub async fn next(&mut self) -> Result<Option<Vec<u8>>, CallError> {
         let broken = |why: &str| Err(CallError::Broken(why.to_owned()));
         match self.messages.message().await?.and_then(|message| message.piece) {
             Some(Piece::Content(bytes)) => {
@@ -68,8 +73,12 @@ impl BackupPieces {
         }
     }
 
-    /// The index that confirms the backup; known once it is complete.
-    pub(super) fn index(&self) -> Option<u64> {
-        self.index
+    /// The request that confirms the backup, once it is safely stored.
+    ///
+    /// # Errors
+    /// The backup is incomplete.
+    pub fn confirmation(&self) -> Result<ConfirmBackupRequest, CallError> {
+        let request = self.index.map(|index| ConfirmBackupRequest { index });
+        request.ok_or_else(|| CallError::Broken("the backup is incomplete".to_owned()))
     }
 }

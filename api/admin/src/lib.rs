@@ -1,38 +1,27 @@
-//! The admin interface: gRPC as `proto/admin.proto` defines it.
+//! The admin API: the gRPC services that the files in `api/proto/` define.
 //!
 //! ```text
-//!  stream of a proven admin ──▶ serve ──▶ service ──▶ port::AdminGateway
-//!                                            │ translate
-//!  any stream to a node ──▶ AdminClient ─────┘
+//!  CallerStream (an authenticated caller) ──▶ serve ──▶ the node's implementations of the traits in `proto`
+//!  any stream to a node ──▶ AdminConnection ──▶ the clients in `proto`
 //! ```
 //!
-//! This module converts between gRPC messages and statuses and the port's types. Authentication, sockets, TLS and
-//! cluster decisions belong elsewhere.
-//!
-//! Entry points: [`serve`] serves requests on streams supplied by the process; [`AdminClient`] sends them.
-//!
-//! New RPCs go into topic services, one `.proto` file each, whose generated types in [`proto`] need no conversion. The
-//! node implements them and passes them to [`serve_with_routes`]; clients call them over [`AdminClient::channel`].
+//! The node, the CLI and the console all use the generated types in [`proto`]. Authentication, sockets, TLS and cluster
+//! decisions belong elsewhere.
 
 mod backup;
-mod client;
-mod compat;
+mod caller;
+mod connection;
 mod entities;
-pub mod port;
+mod error;
 pub mod proto;
 mod server;
-mod service;
-mod status;
-mod translate;
-mod wire;
 
-pub use backup::BackupPieces;
-pub use client::AdminClient;
-pub use server::{AdminStream, serve, serve_routes, serve_with_routes, with_admin_service};
-pub use server::{CallerStream, serve_callers};
-pub use service::admin as authenticated_admin;
-pub use service::caller as authenticated_caller;
-pub use status::CallError;
+pub use backup::{BackupPieces, BackupStream, backup_stream};
+pub use caller::{AdminCaller, CredentialKind, authenticated_caller};
+pub use connection::AdminConnection;
+pub use error::{CallError, Error};
+pub use raft_types::records::AdminRole;
+pub use server::{CallerStream, serve};
 
 /// The name and text of every `.proto` file of the admin API, each after those that it imports.
 pub const PROTO_FILES: &[(&str, &str)] = &[

@@ -1,13 +1,30 @@
-//! Messages, clients and server traits of the topic services: every file in `proto/` except `admin.proto`.
+//! Messages, clients and server traits of the services in `api/proto/`.
 //!
-//! The node and the CLI use these types directly. They implement serde's traits, so their field names are also those
-//! of the `--json` output. The test `generated` writes the code.
+//! The node, the CLI and the console use these types directly. They implement serde's traits, so their field names are
+//! also those of the `--json` output. The test `generated` writes the code.
 //!
-//! A service can gain calls in any release. A server answers `Unimplemented` to those that it does not implement.
+//! An enum field is an `i32`: read it with the method of the same name, and set it with `into()`.
 
 #![allow(clippy::all, missing_docs, rustdoc::all, reason = "written by a generator")]
 
-include!("wire/holdfast.admin.v1.topics.rs");
+include!("wire/holdfast.admin.v1.rs");
+
+/// Serializes an enum field, which is an `i32`, as the name of its value. An unknown number becomes the default value.
+struct ByName<E>(std::marker::PhantomData<E>);
+
+impl<E> ByName<E>
+where
+    E: TryFrom<i32> + Into<i32> + Default + serde::Serialize + serde::de::DeserializeOwned,
+{
+    fn serialize<S: serde::Serializer>(number: &i32, serializer: S) -> Result<S::Ok, S::Error> {
+        let value = E::try_from(*number).unwrap_or_default();
+        serde::Serialize::serialize(&value, serializer)
+    }
+
+    fn deserialize<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
+        <E as serde::Deserialize<'de>>::deserialize(deserializer).map(Into::into)
+    }
+}
 
 impl Health {
     pub fn has_single_replica(&self) -> bool {
@@ -26,10 +43,10 @@ impl StatusFinding {
 
 impl Assessment {
     /// The findings that belong in `ClusterStatus::problems`.
-    pub fn problems(&self) -> Vec<crate::port::Problem> {
+    pub fn problems(&self) -> Vec<Problem> {
         let problems = self.findings.iter().filter(|finding| finding.is_problem());
         problems
-            .map(|finding| crate::port::Problem {
+            .map(|finding| Problem {
                 node: finding.node.clone(),
                 what: finding.what.clone(),
             })
@@ -130,6 +147,24 @@ impl std::fmt::Debug for RedundancyChange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("RedundancyChange")
             .field("without", &self.without)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Omits the token.
+impl std::fmt::Debug for IssuedToken {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("IssuedToken")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Omits the settings, which can hold secrets.
+impl std::fmt::Debug for ApplySettingsRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ApplySettingsRequest")
+            .field("seen", &self.seen)
             .finish_non_exhaustive()
     }
 }

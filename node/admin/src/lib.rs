@@ -1,4 +1,4 @@
-//! Admin service: the implementation of [`api_admin::port::AdminGateway`] and its listeners.
+//! Admin service: the handlers of the services in [`api_admin::proto`], and their listeners.
 //!
 //! ```text
 //!  cluster.admin_addr ──▶ peers::AdminPortPolicy ──┐

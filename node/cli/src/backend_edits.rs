@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::backends_client::BackendsClient;
 use api_admin::proto::{BackendEdit, BackendSelection, EditedBackend, SelectedBackends};
 use clap::{ArgGroup, Args, Subcommand};
@@ -161,7 +161,7 @@ pub(crate) struct UseArgs {
 impl EditCommand {
     pub(crate) async fn at(
         self,
-        node: &mut AdminClient,
+        node: &AdminConnection,
         timeout: Duration,
         form: OutputFormat,
     ) -> Result<(), AdminError> {
@@ -176,7 +176,7 @@ impl EditCommand {
 impl AddArgs {
     async fn at(
         self,
-        node: &mut AdminClient,
+        node: &AdminConnection,
         timeout: Duration,
         form: OutputFormat,
     ) -> Result<(), AdminError> {
@@ -199,7 +199,7 @@ impl AddArgs {
 }
 
 impl SetArgs {
-    async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut edit = self.keys.edit(self.name).await?;
         edit.unset = self.unset.iter().flat_map(|name| keys_of(name)).collect();
         if edit.set.is_empty() && edit.unset.is_empty() {
@@ -380,7 +380,7 @@ fn show_edit(edited: &EditedBackend, verb: &str) -> String {
 }
 
 impl UseArgs {
-    async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = BackendsClient::new(node.channel());
         let mut selection = BackendSelection::default();
         selection.backends = self.names;

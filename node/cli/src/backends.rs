@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api_admin::port::{BackendAction, ChangeBackend, Drain, Error, ListLosses, Loss};
 use api_admin::proto::cluster_client::ClusterClient;
 use api_admin::proto::transfers_client::TransfersClient;
-use api_admin::proto::{ListTransfersRequest, RedundancyChange, VersionLock, VersionLocks};
-use api_admin::{AdminClient, CallError};
+use api_admin::proto::{
+    BackendAction, ChangeBackendRequest, Drain, ListLossesRequest, ListTransfersRequest, Loss,
+    ProbeBackendRequest, RedundancyChange, VersionLock, VersionLocks,
+};
+use api_admin::{AdminConnection, CallError, Error};
 use clap::{Args, Subcommand};
 
 use crate::classes::is_unknown_call;
@@ -91,7 +93,7 @@ pub(crate) struct Leaving {
 impl BackendsCommand {
     pub(crate) async fn at(
         self,
-        node: &mut AdminClient,
+        node: &AdminConnection,
         timeout: Duration,
         form: OutputFormat,
     ) -> Result<(), AdminError> {
@@ -109,10 +111,14 @@ impl BackendsCommand {
                 backend,
                 remove: true,
             } => backend.begin(node, BackendAction::DrainAndRemove).await?,
-            Self::Probe { name } => return form.write(&node.probe_backend(name).await?, probe::show),
+            Self::Probe { name } => {
+                let request = ProbeBackendRequest { backend: name };
+                let probe = node.admin().probe_backend(request).await?;
+                return form.write(probe.get_ref(), probe::show);
+            }
             Self::Cordon { name } => return placement::cordon(node, name, true, form).await,
             Self::Uncordon { name } => return placement::cordon(node, name, false, form).await,
-            Self::Progress => return form.write(&node.drains().await?, |drains| show_drains(drains)),
+            Self::Progress => return form.write(&follow::drains(node).await?, |drains| show_drains(drains)),
             Self::Cancel { name } => change(node, &name, BackendAction::Cancel).await?,
             Self::Remove {
                 backend,
@@ -139,14 +145,16 @@ impl BackendsCommand {
                 return point_out_locks(node, &losses).await;
             }
         }
-        form.write(&node.backends().await?, |backends| show::backends(backends))
+        form.write(&follow::backends(node).await?, |backends| {
+            show::backends(backends)
+        })
     }
 }
 
 impl Leaving {
     async fn report_losses(
         &self,
-        node: &mut AdminClient,
+        node: &AdminConnection,
         form: OutputFormat,
     ) -> Result<Vec<Loss>, AdminError> {
         let losses = all_losses(node, Some(self.name.clone())).await?;
@@ -165,7 +173,7 @@ impl Leaving {
     }
 
     /// Declining must change nothing, so losses are listed before fencing and checked again afterwards.
-    async fn fence_with_consent(&self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    async fn fence_with_consent(&self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let name = &self.name;
         let listed = self.report_losses(node, form).await?;
         consent::obtain("abandon the backend").await?;
@@ -181,7 +189,7 @@ impl Leaving {
         Err(CallError::Said(Error::Changed(why)).into())
     }
 
-    async fn begin(&self, node: &mut AdminClient, action: BackendAction) -> Result<(), CallError> {
+    async fn begin(&self, node: &AdminConnection, action: BackendAction) -> Result<(), CallError> {
         if matches!(action, BackendAction::Remove | BackendAction::DrainAndRemove) {
             announce(node, Sweep::OfBackend(&self.name)).await;
         }
@@ -197,12 +205,13 @@ impl Leaving {
     }
 }
 
-async fn change(node: &mut AdminClient, name: &str, action: BackendAction) -> Result<(), CallError> {
-    node.change_backend(ChangeBackend {
+async fn change(node: &AdminConnection, name: &str, action: BackendAction) -> Result<(), CallError> {
+    let request = ChangeBackendRequest {
         backend: name.to_owned(),
-        action,
-    })
-    .await
+        action: action.into(),
+    };
+    node.admin().change_backend(request).await?;
+    Ok(())
 }
 
 /// How many of `now` are not among `listed`.
@@ -211,16 +220,15 @@ fn count_unlisted(listed: &[Loss], now: &[Loss]) -> usize {
     now.iter().filter(|loss| !listed.contains(loss)).count()
 }
 
-async fn all_losses(node: &mut AdminClient, without: Option<String>) -> Result<Vec<Loss>, CallError> {
+async fn all_losses(node: &AdminConnection, without: Option<String>) -> Result<Vec<Loss>, CallError> {
     let mut losses = Vec::new();
     let mut next = Some(String::new());
     while let Some(from) = next {
-        let page = node
-            .losses(ListLosses {
-                without: without.clone(),
-                from,
-            })
-            .await?;
+        let request = ListLossesRequest {
+            without: without.clone(),
+            from,
+        };
+        let page = node.admin().list_losses(request).await?.into_inner();
         losses.extend(page.losses);
         next = page.next;
     }
@@ -228,9 +236,9 @@ async fn all_losses(node: &mut AdminClient, without: Option<String>) -> Result<V
 }
 
 /// Only a preview leaves out the replicas that cannot be read now, because their backend may come back.
-async fn point_out_failing_backends(node: &mut AdminClient) -> Result<(), CallError> {
-    let drains = node.drains().await?;
-    for backend in node.backends().await? {
+async fn point_out_failing_backends(node: &AdminConnection) -> Result<(), CallError> {
+    let drains = follow::drains(node).await?;
+    for backend in follow::backends(node).await? {
         let is_abandoned = drains
             .iter()
             .any(|drain| drain.abandons && drain.backend == backend.name);
@@ -247,7 +255,7 @@ async fn point_out_failing_backends(node: &mut AdminClient) -> Result<(), CallEr
 }
 
 /// Each run of an import begins with an empty list of skipped objects, and looks for missing originals last.
-async fn point_out_running_imports(node: &AdminClient) -> Result<(), AdminError> {
+async fn point_out_running_imports(node: &AdminConnection) -> Result<(), AdminError> {
     let mut client = TransfersClient::new(node.channel());
     let transfers = match client.list_transfers(ListTransfersRequest {}).await {
         Err(status) if is_unknown_call(&status) => return Ok(()),
@@ -266,7 +274,7 @@ async fn point_out_running_imports(node: &AdminClient) -> Result<(), AdminError>
     Ok(())
 }
 
-async fn point_out_locks(node: &AdminClient, losses: &[Loss]) -> Result<(), AdminError> {
+async fn point_out_locks(node: &AdminConnection, losses: &[Loss]) -> Result<(), AdminError> {
     for batch in losses.chunks(500) {
         let mut request = VersionLocks::default();
         request.versions.extend(batch.iter().cloned().filter_map(|loss| {

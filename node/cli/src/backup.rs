@@ -6,7 +6,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use api_admin::{AdminClient, BackupPieces};
+use api_admin::proto::BackupRequest;
+use api_admin::{AdminConnection, BackupPieces, CallError};
 use clap::Args;
 
 use crate::AdminError;
@@ -38,17 +39,19 @@ pub enum KeepError {
 }
 
 impl BackupArgs {
-    pub(crate) async fn at(self, node: &mut AdminClient) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection) -> Result<(), AdminError> {
         let Self { file, force } = self;
         if !force && file.exists() {
             return Err(KeepError::Exists(file).into());
         }
         // Create the file first, so the cluster does not register a backup that cannot be saved.
         let part = Part::create(&file)?;
-        let mut pieces = node.backup().await?;
+        let response = node.admin().backup(BackupRequest {}).await?;
+        let mut pieces = BackupPieces::new(response.into_inner());
         let length = part.keep(&mut pieces, &file).await?;
         eprintln!("holdfast: wrote backup {} ({})", file.display(), bytes(length));
-        if let Err(error) = node.confirm_backup(&pieces).await {
+        let confirmed = node.admin().confirm_backup(pieces.confirmation()?).await;
+        if let Err(error) = confirmed.map_err(CallError::from) {
             eprintln!(
                 "holdfast: cannot confirm the backup with the cluster ({error}): data that it refers to may be \
                  deleted before the next backup"

@@ -1,6 +1,6 @@
 //! `holdfast admin buckets`.
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::buckets_client::BucketsClient;
 use api_admin::proto::tenants_client::TenantsClient;
 use api_admin::proto::{
@@ -53,7 +53,7 @@ pub(crate) enum BucketsCommand {
 }
 
 impl BucketsCommand {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = BucketsClient::new(node.channel());
         match self {
             Self::List => form.write(&list(&mut client).await?, |buckets| show(buckets)),

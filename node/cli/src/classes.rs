@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::classes_client::ClassesClient;
 use api_admin::proto::safety_client::SafetyClient;
 use api_admin::proto::{
@@ -102,7 +102,7 @@ pub(crate) struct PreviewArgs {
 }
 
 impl ClassCommand {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = ClassesClient::new(node.channel());
         let mut change = ClassChange::default();
         let mode = match self {
@@ -167,7 +167,7 @@ impl PreviewArgs {
 }
 
 pub(crate) async fn print_list(
-    node: &AdminClient,
+    node: &AdminConnection,
     form: OutputFormat,
     as_csv: bool,
 ) -> Result<(), AdminError> {
@@ -178,7 +178,7 @@ pub(crate) async fn print_list(
 }
 
 /// Logical against stored bytes in one line; empty for a node of an earlier release.
-pub(crate) async fn totals(node: &AdminClient) -> Result<String, AdminError> {
+pub(crate) async fn totals(node: &AdminConnection) -> Result<String, AdminError> {
     let mut client = ClassesClient::new(node.channel());
     match client.list_classes(ListClassesRequest::default()).await {
         Ok(list) => Ok(show_totals(list.get_ref())),
@@ -189,7 +189,7 @@ pub(crate) async fn totals(node: &AdminClient) -> Result<String, AdminError> {
 
 /// Prints the effect of a change on redundancy and space. Returns it.
 pub(crate) async fn print_effect(
-    node: &AdminClient,
+    node: &AdminConnection,
     change: RedundancyChange,
     printed: &mut Vec<String>,
 ) -> Result<RedundancyEffect, AdminError> {

@@ -1,6 +1,6 @@
 //! `holdfast admin cluster confirm-time`.
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::safety_client::SafetyClient;
 use api_admin::proto::{ConfirmTimeRequest, TimeConfirmation};
 use clap::Args;
@@ -20,7 +20,7 @@ pub(crate) struct ConfirmTimeArgs {
 }
 
 impl ConfirmTimeArgs {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = SafetyClient::new(node.channel());
         let preview = client
             .confirm_time(ConfirmTimeRequest::default())

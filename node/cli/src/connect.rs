@@ -3,7 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use api_admin::{AdminClient, CallError};
+use api_admin::proto::GetSettingsRequest;
+use api_admin::{AdminConnection, CallError};
 use clap::Args;
 use node_cluster::admin_socket::{self, connect};
 use node_cluster::enrollment::{CONFIG_DIR, CONFIG_FILE};
@@ -271,14 +272,14 @@ impl Transport {
     }
 
     /// Connects.
-    pub(crate) async fn open(&self) -> Result<AdminClient, AdminError> {
+    pub(crate) async fn open(&self) -> Result<AdminConnection, AdminError> {
         match self {
             Self::Local(path) => {
                 let stream = connect(path).await.map_err(|source| ConnectError::Local {
                     path: path.clone(),
                     source,
                 })?;
-                Ok(AdminClient::over(stream).await?)
+                Ok(AdminConnection::over(stream).await?)
             }
             Self::Remote {
                 addresses,
@@ -290,18 +291,18 @@ impl Transport {
 }
 
 /// Connects to the first node that serves. If none does, the first that responds reports the cause.
-async fn remote(addresses: &[String], credentials: &AdminCredentials) -> Result<AdminClient, AdminError> {
+async fn remote(addresses: &[String], credentials: &AdminCredentials) -> Result<AdminConnection, AdminError> {
     let mut failures = Vec::new();
     let mut unready = None;
     for address in addresses {
-        let mut client = match dial_as_admin(credentials, address).await {
-            Ok(stream) => AdminClient::over(stream.io).await?,
+        let client = match dial_as_admin(credentials, address).await {
+            Ok(stream) => AdminConnection::over(stream.io).await?,
             Err(error) => {
                 failures.push(chain(&error));
                 continue;
             }
         };
-        if addresses.len() == 1 || is_serving(&mut client).await {
+        if addresses.len() == 1 || is_serving(&client).await {
             return Ok(client);
         }
         unready.get_or_insert(client);
@@ -310,12 +311,13 @@ async fn remote(addresses: &[String], credentials: &AdminCredentials) -> Result<
 }
 
 /// Whether the node has started and reaches a leader. Every role may read the settings.
-async fn is_serving(client: &mut AdminClient) -> bool {
+async fn is_serving(client: &AdminConnection) -> bool {
     const PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
-    let response = tokio::time::timeout(PATIENCE, client.settings()).await;
+    let mut admin = client.admin();
+    let response = tokio::time::timeout(PATIENCE, admin.get_settings(GetSettingsRequest {})).await;
     !matches!(
-        response,
-        Err(_) | Ok(Err(CallError::Said(api_admin::port::Error::Unavailable(_))))
+        response.map(|response| response.map_err(CallError::from)),
+        Err(_) | Ok(Err(CallError::Said(api_admin::Error::Unavailable(_))))
     )
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api_admin::proto::disks_client::DisksClient;
 use api_admin::proto::{AddDiskRequest, RemoveDiskRequest};
-use api_admin::{AdminClient, CallError};
+use api_admin::{AdminConnection, CallError};
 use clap::Subcommand;
 
 use crate::kept_replicas::{Sweep, announce};
@@ -46,7 +46,7 @@ pub(crate) enum DisksCommand {
 impl DisksCommand {
     pub(crate) async fn at(
         self,
-        node: &mut AdminClient,
+        node: &AdminConnection,
         wait: Duration,
         form: OutputFormat,
     ) -> Result<(), AdminError> {
@@ -88,7 +88,7 @@ impl DisksCommand {
     }
 }
 
-async fn remove(node: &AdminClient, disk: String, now: bool) -> Result<(), AdminError> {
+async fn remove(node: &AdminConnection, disk: String, now: bool) -> Result<(), AdminError> {
     announce(node, Sweep::OfBackend(&disk)).await;
     let mut client = DisksClient::new(node.channel());
     let mut request = RemoveDiskRequest::default();

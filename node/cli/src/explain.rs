@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::process::ExitCode;
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::explain_client::ExplainClient;
 use api_admin::proto::{AccessDecision, AccessExplanation, ExplainAccessRequest};
 use clap::Args;
@@ -54,7 +54,7 @@ struct CallerArgs {
 }
 
 impl ExplainArgs {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<ExitCode, AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<ExitCode, AdminError> {
         let response = ExplainClient::new(node.channel())
             .explain_access(self.into_request())
             .await?;

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use api_admin::port::{Backend, BackendState, Error};
-use api_admin::proto::Retirement;
-use api_admin::{AdminClient, CallError};
+use api_admin::proto::{Backend, BackendState, Drain, ListBackendsRequest, ListDrainsRequest, Retirement};
+use api_admin::{AdminConnection, CallError, Error};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use signal_hook::consts::SIGINT;
 use signal_hook::low_level::emulate_default_handler;
@@ -24,11 +23,11 @@ const LINE_EVERY: Duration = Duration::from_secs(10);
 const WITHOUT_LEADER: Duration = Duration::from_secs(60);
 
 /// Waits until every reachable node can use the backend.
-pub(crate) async fn attachment(node: &mut AdminClient, name: &str, limit: Duration) -> Result<(), CallError> {
+pub(crate) async fn attachment(node: &AdminConnection, name: &str, limit: Duration) -> Result<(), CallError> {
     let began = Instant::now();
     loop {
         let backend = newest(node, name).await?;
-        if matches!(backend.state, BackendState::Active | BackendState::Draining)
+        if matches!(backend.state(), BackendState::Active | BackendState::Draining)
             && backend.unusable_from.is_empty()
         {
             return Ok(());
@@ -160,10 +159,10 @@ pub(crate) async fn retirement(
 }
 
 /// Shows the progress of a drain until it has reached its goal.
-pub(crate) async fn drain(node: &mut AdminClient, name: &str) -> Result<(), CallError> {
+pub(crate) async fn drain(node: &AdminConnection, name: &str) -> Result<(), CallError> {
     let mut follower = Follower::new();
     loop {
-        let drains = follower.poll(async || node.drains().await).await?;
+        let drains = follower.poll(async || drains(node).await).await?;
         let drain = drains.iter().find(|drain| drain.backend == name);
         let Some(drain) = drain.filter(|drain| drain.removes || drain.replicas_left > 0) else {
             break;
@@ -177,7 +176,7 @@ pub(crate) async fn drain(node: &mut AdminClient, name: &str) -> Result<(), Call
         follower.show(drain.bytes, drain.bytes_left, line);
     }
     drop(follower);
-    match newest(node, name).await?.state {
+    match newest(node, name).await?.state() {
         BackendState::Draining => eprintln!("holdfast: backend {name} is drained and holds no replicas"),
         BackendState::Removed => eprintln!(
             "holdfast: backend {name} is removed and can be deleted from the settings. Its second sweep is \
@@ -192,10 +191,20 @@ pub(crate) async fn drain(node: &mut AdminClient, name: &str) -> Result<(), Call
     Ok(())
 }
 
+/// Every backend that was ever attached, in attachment order.
+pub(crate) async fn backends(node: &AdminConnection) -> Result<Vec<Backend>, CallError> {
+    let list = node.admin().list_backends(ListBackendsRequest {}).await?;
+    Ok(list.into_inner().backends)
+}
+
+pub(crate) async fn drains(node: &AdminConnection) -> Result<Vec<Drain>, CallError> {
+    let list = node.admin().list_drains(ListDrainsRequest {}).await?;
+    Ok(list.into_inner().drains)
+}
+
 /// Returns the newest backend with this name; names can be reused after a removal.
-async fn newest(node: &mut AdminClient, name: &str) -> Result<Backend, CallError> {
-    let found = node
-        .backends()
+async fn newest(node: &AdminConnection, name: &str) -> Result<Backend, CallError> {
+    let found = backends(node)
         .await?
         .into_iter()
         .rfind(|backend| backend.name == name);

@@ -1,6 +1,6 @@
 //! `holdfast admin jobs held`.
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::safety_client::SafetyClient;
 use api_admin::proto::{HeldJob, HeldJobs, JobNames, ListHeldJobsRequest};
 use clap::Args;
@@ -22,7 +22,7 @@ pub(crate) struct HeldArgs {
 }
 
 impl HeldArgs {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = SafetyClient::new(node.channel());
         let mut held = client
             .list_held_jobs(ListHeldJobsRequest::default())

@@ -1,7 +1,7 @@
 //! `holdfast admin cluster incidents`.
 
-use api_admin::AdminClient;
-use api_admin::port::Incident;
+use api_admin::AdminConnection;
+use api_admin::proto::{DismissIncidentRequest, Incident, ListIncidentsRequest};
 use clap::{Args, Subcommand};
 
 use crate::table::{moment, table, text};
@@ -31,22 +31,31 @@ struct DismissArgs {
 }
 
 impl IncidentsArgs {
-    pub(crate) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let Some(IncidentsCommand::Dismiss(DismissArgs { ids, all })) = self.command else {
-            return form.write(&node.incidents().await?, |known| show(known));
+            return form.write(&list(node).await?, |known| show(known));
         };
         let ids = if all {
-            let known = node.incidents().await?.into_iter();
+            let known = list(node).await?.into_iter();
             known.map(|incident| incident.id).collect()
         } else {
             ids
         };
         let mut dismissed = Vec::new();
         for id in ids {
-            dismissed.push(node.dismiss_incident(id).await?);
+            let response = node
+                .admin()
+                .dismiss_incident(DismissIncidentRequest { id })
+                .await?;
+            dismissed.push(response.into_inner());
         }
         form.write(&dismissed, |dismissed| show(dismissed))
     }
+}
+
+async fn list(node: &AdminConnection) -> Result<Vec<Incident>, AdminError> {
+    let list = node.admin().list_incidents(ListIncidentsRequest {}).await?;
+    Ok(list.into_inner().incidents)
 }
 
 fn show(incidents: &[Incident]) -> String {

@@ -2,12 +2,12 @@
 
 use api_admin::proto::inventory_client::InventoryClient;
 use api_admin::proto::{ListSecretsRequest, RevokedAdmin, SecretList};
-use api_admin::{AdminClient, CallError};
+use api_admin::{AdminConnection, CallError};
 
 use crate::table::{table, text};
 use crate::{AdminError, OutputFormat, consent};
 
-pub(crate) async fn list(node: &AdminClient) -> Result<SecretList, CallError> {
+pub(crate) async fn list(node: &AdminConnection) -> Result<SecretList, CallError> {
     let mut client = InventoryClient::new(node.channel());
     Ok(client
         .list_secrets(ListSecretsRequest::default())
@@ -26,7 +26,7 @@ pub(crate) fn show(list: &SecretList) -> String {
 }
 
 /// Says what needs Vault besides the master key. A node of an earlier release has no inventory.
-pub(crate) async fn note_transit_keys(node: &AdminClient) {
+pub(crate) async fn note_transit_keys(node: &AdminConnection) {
     let secrets = list(node).await.unwrap_or_default().secrets;
     for entry in secrets.iter().filter(|entry| entry.kind == "transit") {
         eprintln!("holdfast: Vault is needed by {}", entry.needed_by.join(", "));
@@ -34,7 +34,7 @@ pub(crate) async fn note_transit_keys(node: &AdminClient) {
 }
 
 pub(crate) async fn revoke(
-    node: &AdminClient,
+    node: &AdminConnection,
     name: String,
     yes: bool,
     form: OutputFormat,

@@ -2,8 +2,8 @@
 
 use std::io::IsTerminal;
 
-use api_admin::AdminClient;
-use api_admin::port::{ControlJob, Garbage, Hold, Job, JobAction};
+use api_admin::proto::{ControlJobRequest, Garbage, Hold, Job, JobAction, ListJobsRequest};
+use api_admin::{AdminConnection, CallError};
 use clap::{Args, Subcommand};
 use raft::{Clock, SystemClock};
 
@@ -40,7 +40,7 @@ struct Named {
 }
 
 impl JobsArgs {
-    pub(crate) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         if let Some(command) = self.command {
             let (action, Named { job }) = match command {
                 JobsCommand::Held(arguments) => return arguments.at(node, form).await,
@@ -57,10 +57,24 @@ impl JobsArgs {
                 (JobAction::Run, "encrypt-existing") => warn_of_plaintext(node).await,
                 _ => {}
             }
-            node.control_job(ControlJob { job, action }).await?;
+            control(node, &job, action).await?;
         }
-        form.write(&node.jobs().await?, |jobs| show_jobs(jobs))
+        form.write(&list(node).await?, |jobs| show_jobs(jobs))
     }
+}
+
+pub(crate) async fn control(node: &AdminConnection, job: &str, action: JobAction) -> Result<(), CallError> {
+    let request = ControlJobRequest {
+        job: job.to_owned(),
+        action: action.into(),
+    };
+    node.admin().control_job(request).await?;
+    Ok(())
+}
+
+pub(crate) async fn list(node: &AdminConnection) -> Result<Vec<Job>, CallError> {
+    let list = node.admin().list_jobs(ListJobsRequest {}).await?;
+    Ok(list.into_inner().jobs)
 }
 
 fn show_jobs(jobs: &[Job]) -> String {

@@ -1,7 +1,7 @@
 //! Messages about the finished replicas that no metadata refers to. They go to standard error and ask nothing, so that
 //! scripts keep working.
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::safety_client::SafetyClient;
 use api_admin::proto::{KeptReplicaCount, SweepScope};
 
@@ -20,7 +20,7 @@ pub(crate) enum Sweep<'a> {
 }
 
 /// Prints how much the sweep will delete.
-pub(crate) async fn announce(node: &AdminClient, sweep: Sweep<'_>) {
+pub(crate) async fn announce(node: &AdminConnection, sweep: Sweep<'_>) {
     let mut scope = SweepScope::default();
     match sweep {
         Sweep::Requested => {}
@@ -40,7 +40,7 @@ pub(crate) async fn announce(node: &AdminClient, sweep: Sweep<'_>) {
 }
 
 /// `encrypt-existing` rewrites only what the metadata refers to.
-pub(crate) async fn warn_of_plaintext(node: &AdminClient) {
+pub(crate) async fn warn_of_plaintext(node: &AdminConnection) {
     let mut scope = SweepScope::default();
     scope.skip_listing = true;
     for kept in count(node, scope).await.iter().filter(|kept| kept.replicas > 0) {
@@ -54,7 +54,7 @@ pub(crate) async fn warn_of_plaintext(node: &AdminClient) {
 }
 
 /// Empty if the node cannot count, as one of an earlier release cannot. The command then goes on.
-async fn count(node: &AdminClient, scope: SweepScope) -> Vec<KeptReplicaCount> {
+async fn count(node: &AdminConnection, scope: SweepScope) -> Vec<KeptReplicaCount> {
     match SafetyClient::new(node.channel()).count_kept(scope).await {
         Ok(counts) => counts.into_inner().backends,
         Err(status) if crate::classes::is_unknown_call(&status) => Vec::new(),

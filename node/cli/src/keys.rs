@@ -1,11 +1,11 @@
 //! `holdfast admin keys`.
 
-use api_admin::port::{ControlJob, Error, JobAction};
 use api_admin::proto::keys_client::KeysClient;
 use api_admin::proto::{
-    BucketKey, Conversion, GetConversionRequest, KeyList, ListKeysRequest, MasterKey, RotateBucketKeyRequest,
+    BucketKey, Conversion, GetConversionRequest, JobAction, KeyList, ListKeysRequest, MasterKey,
+    RotateBucketKeyRequest,
 };
-use api_admin::{AdminClient, CallError};
+use api_admin::{AdminConnection, CallError, Error};
 use clap::Subcommand;
 
 use crate::follow::Follower;
@@ -59,7 +59,7 @@ pub(crate) enum KeysCommand {
 }
 
 impl KeysCommand {
-    pub(crate) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let follows = match self {
             Self::List => {
                 inventory::note_transit_keys(node).await;
@@ -102,11 +102,7 @@ impl KeysCommand {
                 !detach
             }
         };
-        node.control_job(ControlJob {
-            job: "rewrap".to_owned(),
-            action: JobAction::Run,
-        })
-        .await?;
+        crate::jobs::control(node, "rewrap", JobAction::Run).await?;
         let keys = if follows {
             follow(node).await?
         } else {
@@ -117,7 +113,7 @@ impl KeysCommand {
 }
 
 async fn convert(
-    node: &mut AdminClient,
+    node: &AdminConnection,
     decrypt: bool,
     detach: bool,
     form: OutputFormat,
@@ -127,11 +123,7 @@ async fn convert(
     } else {
         ("encrypt-existing", "encrypted")
     };
-    node.control_job(ControlJob {
-        job: job.to_owned(),
-        action: JobAction::Run,
-    })
-    .await?;
+    crate::jobs::control(node, job, JobAction::Run).await?;
     let mut client = KeysClient::new(node.channel());
     let mut follower = Follower::new();
     let line = |now: &Conversion| {
@@ -189,7 +181,7 @@ async fn convert(
     Err(CallError::Said(Error::Changed(why)).into())
 }
 
-async fn list(node: &AdminClient) -> Result<KeyList, CallError> {
+async fn list(node: &AdminConnection) -> Result<KeyList, CallError> {
     let mut client = KeysClient::new(node.channel());
     let mut whole = client.list_keys(ListKeysRequest::default()).await?.into_inner();
     while whole.next.is_some() {
@@ -203,7 +195,7 @@ async fn list(node: &AdminClient) -> Result<KeyList, CallError> {
     Ok(whole)
 }
 
-async fn follow(node: &AdminClient) -> Result<KeyList, CallError> {
+async fn follow(node: &AdminConnection) -> Result<KeyList, CallError> {
     let mut follower = Follower::new();
     let mut total = 0;
     loop {

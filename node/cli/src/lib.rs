@@ -66,8 +66,7 @@ use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use api_admin::CallError;
-use api_admin::port::Error;
+use api_admin::{CallError, Error};
 use clap::Args;
 use node_config::{Problems, parse_duration};
 use serde::Serialize;

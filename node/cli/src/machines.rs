@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api_admin::proto::cluster_client::ClusterClient;
 use api_admin::proto::{AdminCertificate, GetRecoveryKitRequest, InviteMachineRequest, RetireMachineRequest};
-use api_admin::{AdminClient, CallError};
+use api_admin::{AdminConnection, CallError};
 use clap::Args;
 use node_cluster::enrollment::bundle::Bundle;
 use node_common::human::span;
@@ -45,7 +45,7 @@ pub(crate) struct KitArgs {
 }
 
 impl InviteArgs {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let lifetime_ms = u64::try_from(self.ttl.as_millis()).unwrap_or(u64::MAX);
         let mut request = InviteMachineRequest::default();
         request.replace.clone_from(&self.replace);
@@ -67,7 +67,7 @@ impl InviteArgs {
 }
 
 impl RetireArgs {
-    pub(crate) async fn at(self, node: &AdminClient) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection) -> Result<(), AdminError> {
         let mut client = ClusterClient::new(node.channel());
         let mut request = RetireMachineRequest::default();
         request.node = self.name;
@@ -95,7 +95,7 @@ impl RetireArgs {
 }
 
 impl KitArgs {
-    pub(crate) async fn at(self, node: &AdminClient) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection) -> Result<(), AdminError> {
         let mut client = ClusterClient::new(node.channel());
         let kit = client
             .get_recovery_kit(GetRecoveryKitRequest::default())
@@ -146,7 +146,7 @@ impl KitArgs {
     }
 }
 
-pub(crate) async fn renew_certificate(node: &AdminClient, file: &Path) -> Result<(), AdminError> {
+pub(crate) async fn renew_certificate(node: &AdminConnection, file: &Path) -> Result<(), AdminError> {
     let failed = |error| AdminError::other(format!("{}: {error}", file.display()));
     let before = file.metadata().map_err(failed)?;
     let mut old = AdminCertificate::default();

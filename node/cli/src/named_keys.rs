@@ -3,7 +3,7 @@
 use std::slice;
 use std::time::Duration;
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::named_keys_client::NamedKeysClient;
 use api_admin::proto::{
     CreateNamedKeyRequest, DestroyNamedKeyRequest, GrantNamedKeyRequest, ListNamedKeysRequest, NamedKey,
@@ -94,7 +94,7 @@ impl Grant {
 }
 
 impl NamedKeysCommand {
-    pub(crate) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = NamedKeysClient::new(node.channel());
         let changed = match self {
             Self::List => {

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use api_admin::AdminClient;
-use api_admin::port::{IssueToken, IssuedToken, RemoveNode, ReplaceNode, SetVote, TransferLeadership, Vote};
+use api_admin::AdminConnection;
+use api_admin::proto::{
+    GetStatusRequest, IssueTokenRequest, IssuedToken, ListTokensRequest, RemoveNodeRequest,
+    ReplaceNodeRequest, RevokeTokenRequest, SetVoteRequest, TransferLeadershipRequest, Vote,
+};
 use clap::{Args, Subcommand};
 use node_config::parse_duration;
 
@@ -77,14 +80,15 @@ fn millis(time: Duration) -> u64 {
 impl NodesCommand {
     pub(crate) async fn at(
         self,
-        node: &mut AdminClient,
+        node: &AdminConnection,
         wait: Duration,
         form: OutputFormat,
     ) -> Result<(), AdminError> {
         let wait_ms = millis(wait);
+        let mut client = node.admin();
         let told = match self {
             Self::List => {
-                let nodes = node.status().await?.nodes;
+                let nodes = client.get_status(GetStatusRequest {}).await?.into_inner().nodes;
                 if nodes.is_empty() {
                     let why = "this node cannot list the nodes; `holdfast admin status` shows why";
                     return Err(AdminError::other(why));
@@ -93,54 +97,56 @@ impl NodesCommand {
             }
             Self::Invite(arguments) => return arguments.at(node, form).await,
             Self::Retire(arguments) => return arguments.at(node).await,
-            Self::Tokens => return form.write(&node.tokens().await?, |tokens| show::tokens(tokens)),
+            Self::Tokens => {
+                let list = client.list_tokens(ListTokensRequest {}).await?.into_inner();
+                return form.write(&list.tokens, |tokens| show::tokens(tokens));
+            }
             Self::Token(arguments) => {
-                let token = node.issue_token(arguments.request()).await?;
+                let token = client.issue_token(arguments.request()).await?.into_inner();
                 return form.write(&token, |IssuedToken { token, .. }| token.clone());
             }
             Self::Promote { name } => {
                 let told = format!("{name} is now a voter");
-                let node_name = name;
-                let vote = Vote::Voter;
-                node.set_vote(SetVote {
-                    node: node_name,
-                    vote,
+                let request = SetVoteRequest {
+                    node: name,
+                    vote: Vote::Voter.into(),
                     wait_ms,
-                })
-                .await?;
+                };
+                client.set_vote(request).await?;
                 told
             }
             Self::Demote { name } => {
                 let told = format!("{name} is now a learner");
-                let node_name = name;
-                let vote = Vote::Learner;
-                node.set_vote(SetVote {
-                    node: node_name,
-                    vote,
+                let request = SetVoteRequest {
+                    node: name,
+                    vote: Vote::Learner.into(),
                     wait_ms,
-                })
-                .await?;
+                };
+                client.set_vote(request).await?;
                 told
             }
             Self::Remove { name } => {
                 let told = format!("{name} has left the cluster");
-                node.remove_node(RemoveNode { node: name, wait_ms }).await?;
+                client
+                    .remove_node(RemoveNodeRequest { node: name, wait_ms })
+                    .await?;
                 told
             }
             Self::Replace { old, new } => {
                 let told = format!("{old} has left the cluster and was replaced by {new}");
-                node.replace_node(ReplaceNode { old, new, wait_ms }).await?;
+                client
+                    .replace_node(ReplaceNodeRequest { old, new, wait_ms })
+                    .await?;
                 told
             }
             Self::TransferLeader { name } => {
-                let leader = node
-                    .transfer_leadership(TransferLeadership { to: name, wait_ms })
-                    .await?;
+                let request = TransferLeadershipRequest { to: name, wait_ms };
+                let leader = client.transfer_leadership(request).await?.into_inner().name;
                 format!("{leader} is now the leader")
             }
             Self::RevokeToken { id } => {
                 let told = format!("token {id} is revoked");
-                node.revoke_token(id).await?;
+                client.revoke_token(RevokeTokenRequest { id }).await?;
                 told
             }
         };
@@ -150,8 +156,8 @@ impl NodesCommand {
 }
 
 impl TokenArgs {
-    fn request(self) -> IssueToken {
-        IssueToken {
+    fn request(self) -> IssueTokenRequest {
+        IssueTokenRequest {
             name: self.name,
             uses: self.uses,
             lifetime_ms: millis(self.ttl),

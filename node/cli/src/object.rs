@@ -1,9 +1,8 @@
 //! `holdfast admin buckets object stat`.
 
-use api_admin::port::{ObjectStat, StatObject};
 use api_admin::proto::classes_client::ClassesClient;
-use api_admin::proto::{ListShardsRequest, StoredShard};
-use api_admin::{AdminClient, CallError};
+use api_admin::proto::{ListShardsRequest, ObjectStat, StatObjectRequest, StoredShard};
+use api_admin::{AdminConnection, CallError};
 use serde::Serialize;
 
 use crate::classes::is_unknown_call;
@@ -17,17 +16,20 @@ pub(crate) struct ObjectReport {
 }
 
 /// Fetches all pages of an object's blob list.
-pub(crate) async fn stat(node: &mut AdminClient, request: StatObject) -> Result<ObjectReport, CallError> {
-    let mut object = node.stat_object(request.clone()).await?;
+pub(crate) async fn stat(
+    node: &AdminConnection,
+    request: StatObjectRequest,
+) -> Result<ObjectReport, CallError> {
+    let mut object = node.admin().stat_object(request.clone()).await?.into_inner();
     let mut shards = shards_of(node, &object).await?;
     while let Some(from) = object.next {
-        let more = StatObject {
+        let more = StatObjectRequest {
             from,
             // Pin the version, in case the key is overwritten between pages.
             version: Some(object.version.clone()),
             ..request.clone()
         };
-        let more = node.stat_object(more).await?;
+        let more = node.admin().stat_object(more).await?.into_inner();
         shards.extend(shards_of(node, &more).await?);
         object.blobs.extend(more.blobs);
         object.next = more.next;
@@ -35,7 +37,7 @@ pub(crate) async fn stat(node: &mut AdminClient, request: StatObject) -> Result<
     Ok(ObjectReport { object, shards })
 }
 
-async fn shards_of(node: &AdminClient, page: &ObjectStat) -> Result<Vec<StoredShard>, CallError> {
+async fn shards_of(node: &AdminConnection, page: &ObjectStat) -> Result<Vec<StoredShard>, CallError> {
     let mut request = ListShardsRequest::default();
     request.blobs = page.blobs.iter().map(|blob| blob.id.clone()).collect();
     match ClassesClient::new(node.channel()).list_shards(request).await {

@@ -2,12 +2,11 @@
 
 use std::process::ExitCode;
 
-use api_admin::port::{ControlJob, Error, JobAction};
 use api_admin::proto::placement_client::PlacementClient;
 use api_admin::proto::{
-    CordonRequest, GetRebalanceRequest, Rebalance, ReplicaVerification, VerifyObjectRequest,
+    CordonRequest, GetRebalanceRequest, JobAction, Rebalance, ReplicaVerification, VerifyObjectRequest,
 };
-use api_admin::{AdminClient, CallError};
+use api_admin::{AdminConnection, CallError, Error};
 use clap::Args;
 
 use crate::follow::Follower;
@@ -28,7 +27,7 @@ pub(crate) struct RebalanceArgs {
 }
 
 impl RebalanceArgs {
-    pub(crate) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let client = PlacementClient::new(node.channel());
         let get = async || match client.clone().get_rebalance(GetRebalanceRequest {}).await {
             Ok(response) => Ok(response.into_inner()),
@@ -39,11 +38,7 @@ impl RebalanceArgs {
         if self.dry_run || is_balanced(&plan) {
             return Ok(());
         }
-        node.control_job(ControlJob {
-            job: JOB.to_owned(),
-            action: JobAction::Run,
-        })
-        .await?;
+        crate::jobs::control(node, JOB, JobAction::Run).await?;
         if self.detach {
             return Ok(());
         }
@@ -122,7 +117,7 @@ fn show_plan(plan: &Rebalance) -> String {
 }
 
 pub(crate) async fn cordon(
-    node: &AdminClient,
+    node: &AdminConnection,
     backend: String,
     cordoned: bool,
     form: OutputFormat,
@@ -141,7 +136,7 @@ pub(crate) async fn cordon(
 }
 
 pub(crate) async fn verify(
-    node: &AdminClient,
+    node: &AdminConnection,
     mut request: VerifyObjectRequest,
     form: OutputFormat,
 ) -> Result<ExitCode, AdminError> {

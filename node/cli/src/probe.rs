@@ -1,6 +1,6 @@
 //! Output of `holdfast admin backends probe`.
 
-use api_admin::port::Probe;
+use api_admin::proto::Probe;
 
 use crate::show::UNKNOWN;
 use crate::table::{bytes, table, text};

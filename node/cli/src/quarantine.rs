@@ -1,7 +1,7 @@
 //! `holdfast admin backups quarantine`.
 
-use api_admin::AdminClient;
-use api_admin::port::Quarantine;
+use api_admin::AdminConnection;
+use api_admin::proto::{EndQuarantineRequest, ListQuarantinesRequest, Quarantine};
 use clap::{Args, Subcommand};
 use raft::{Clock, SystemClock};
 
@@ -33,8 +33,10 @@ struct EndArgs {
 }
 
 impl QuarantineArgs {
-    pub(crate) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
-        let known = node.quarantines().await?;
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
+        let mut client = node.admin();
+        let list = client.list_quarantines(ListQuarantinesRequest {}).await?;
+        let known = list.into_inner().quarantines;
         let Some(QuarantineCommand::End(EndArgs { incarnation, yes })) = self.command else {
             return form.write(&known, |known| show(known));
         };
@@ -48,7 +50,8 @@ impl QuarantineArgs {
                 consent::obtain("end the quarantine").await?;
             }
         }
-        let ended = node.end_quarantine(incarnation).await?;
+        let request = EndQuarantineRequest { incarnation };
+        let ended = client.end_quarantine(request).await?.into_inner();
         form.write(&[ended], |ended| show(ended))?;
         eprintln!(
             "holdfast: the quarantine of incarnation {incarnation} has ended; its unreferenced data is being deleted"

@@ -1,6 +1,6 @@
 //! `holdfast admin access users show` and `buckets show`.
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::explain_client::ExplainClient;
 use api_admin::proto::{AccessList, Entity, ListAccessRequest};
 use node_common::human::{list_or, printable};
@@ -12,7 +12,7 @@ use crate::terminal::prose;
 use crate::{AdminError, OutputFormat};
 
 pub(crate) async fn show_user(
-    node: &AdminClient,
+    node: &AdminConnection,
     name: String,
     form: OutputFormat,
 ) -> Result<(), AdminError> {
@@ -51,7 +51,7 @@ pub(crate) async fn show_user(
 }
 
 pub(crate) async fn show_bucket(
-    node: &AdminClient,
+    node: &AdminConnection,
     name: String,
     form: OutputFormat,
 ) -> Result<(), AdminError> {
@@ -61,7 +61,7 @@ pub(crate) async fn show_bucket(
     form.write(&serde_json::json!({"access": access}), |_| show(&access))
 }
 
-async fn list(node: &AdminClient, request: ListAccessRequest) -> Result<AccessList, Status> {
+async fn list(node: &AdminConnection, request: ListAccessRequest) -> Result<AccessList, Status> {
     let mut client = ExplainClient::new(node.channel()).max_decoding_message_size(usize::MAX);
     Ok(client.list_access(request).await?.into_inner())
 }

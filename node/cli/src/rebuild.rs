@@ -1,7 +1,9 @@
 //! `holdfast admin backups rebuild`.
 
-use api_admin::AdminClient;
-use api_admin::port::{Finding, ListFindings, Rebuild};
+use api_admin::AdminConnection;
+use api_admin::proto::{
+    AcceptRebuildRequest, Finding, ForgetRebuildRequest, GetRebuildRequest, ListFindingsRequest, Rebuild,
+};
 use clap::{Args, Subcommand};
 
 use crate::output::{json_line, write_line};
@@ -34,8 +36,9 @@ enum RebuildCommand {
 }
 
 impl RebuildArgs {
-    pub(crate) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
-        let known = node.rebuild().await?;
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
+        let mut client = node.admin();
+        let known = client.get_rebuild(GetRebuildRequest {}).await?.into_inner();
         match self.command {
             None => form.write(&known, show),
             Some(RebuildCommand::List { kind: Some(kind) }) => list(node, kind, form).await,
@@ -56,10 +59,11 @@ impl RebuildArgs {
                         consent::obtain("accept the rebuild").await?;
                     }
                 }
-                form.write(&node.accept_rebuild().await?, show)
+                let accepted = client.accept_rebuild(AcceptRebuildRequest {}).await?;
+                form.write(accepted.get_ref(), show)
             }
             Some(RebuildCommand::Forget) => {
-                node.forget_rebuild().await?;
+                client.forget_rebuild(ForgetRebuildRequest {}).await?;
                 eprintln!("holdfast: the rebuild record and its report were deleted");
                 Ok(())
             }
@@ -68,10 +72,11 @@ impl RebuildArgs {
 }
 
 /// Writes each page as it comes.
-async fn list(node: &mut AdminClient, kind: String, form: OutputFormat) -> Result<(), AdminError> {
-    let mut request = ListFindings { kind, after: None };
+async fn list(node: &AdminConnection, kind: String, form: OutputFormat) -> Result<(), AdminError> {
+    let mut request = ListFindingsRequest { kind, after: None };
     loop {
-        let page = node.findings(request.clone()).await?;
+        let response = node.admin().list_findings(request.clone()).await?;
+        let page = response.into_inner().findings;
         let Some(last) = page.last() else {
             return Ok(());
         };

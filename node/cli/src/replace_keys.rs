@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::cluster_client::ClusterClient;
 use api_admin::proto::replacements_client::ReplacementsClient;
 use api_admin::proto::{
@@ -68,7 +68,7 @@ pub(crate) struct Options {
 }
 
 impl ReplaceCommand {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = ReplacementsClient::new(node.channel());
         let mut request = ReplaceKeysRequest::default();
         let empty = GetKeyReplacementRequest::default();
@@ -111,7 +111,7 @@ impl ReplaceCommand {
 impl Options {
     async fn run(
         self,
-        node: &AdminClient,
+        node: &AdminConnection,
         mut request: ReplaceKeysRequest,
     ) -> Result<KeyReplacement, AdminError> {
         let file = self.kit.filter(|file| file != Path::new("-"));
@@ -165,7 +165,11 @@ fn check_writable(kit: &Path) -> Result<(), AdminError> {
     std::fs::remove_file(probe).map_err(AdminError::other)
 }
 
-async fn follow(node: &AdminClient, job: &KeyReplacement, file: &Path) -> Result<KeyReplacement, AdminError> {
+async fn follow(
+    node: &AdminConnection,
+    job: &KeyReplacement,
+    file: &Path,
+) -> Result<KeyReplacement, AdminError> {
     let mut client = ReplacementsClient::new(node.channel());
     let mut follower = Follower::new();
     let mut has_kit = file.exists();
@@ -195,7 +199,7 @@ async fn follow(node: &AdminClient, job: &KeyReplacement, file: &Path) -> Result
     }
 }
 
-async fn store_kit(node: &AdminClient, id: &str, file: &Path) -> Result<(), AdminError> {
+async fn store_kit(node: &AdminConnection, id: &str, file: &Path) -> Result<(), AdminError> {
     let mut client = ClusterClient::new(node.channel());
     let kit = retried(async || client.get_recovery_kit(GetRecoveryKitRequest::default()).await).await?;
     let is_stored = || replacement_in(file).as_deref() == Some(id);

@@ -4,9 +4,10 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api_admin::port::{ApplyMode, ApplySettings, Settings, SettingsApplied};
-use api_admin::proto::RedundancyChange;
-use api_admin::{AdminClient, CallError};
+use api_admin::proto::{
+    ApplyMode, ApplySettingsRequest, GetSettingsRequest, RedundancyChange, Settings, SettingsApplied,
+};
+use api_admin::{AdminConnection, CallError};
 use clap::{Args, Subcommand};
 use node_config::{Problems, SettingsFile};
 use serde::Serialize;
@@ -52,7 +53,7 @@ pub(crate) struct ApplyArgs {
 
 /// Settings that were read.
 pub(crate) struct Apply {
-    request: ApplySettings,
+    request: ApplySettingsRequest,
     seen: Option<u64>,
     node_keys: Vec<String>,
     warnings: Vec<String>,
@@ -70,10 +71,10 @@ impl ApplyArgs {
             ApplyMode::Replace
         };
         Ok(Apply {
-            request: ApplySettings {
+            request: ApplySettingsRequest {
                 yaml: settings.document,
                 seen: 0,
-                mode,
+                mode: mode.into(),
                 wait_ms: u64::try_from(wait.as_millis()).unwrap_or(u64::MAX),
             },
             seen,
@@ -97,7 +98,7 @@ fn shown_revision(file: &Path) -> Option<u64> {
 }
 
 impl Apply {
-    pub(crate) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let Self {
             mut request,
             seen,
@@ -113,9 +114,9 @@ impl Apply {
         }
         request.seen = match seen {
             Some(seen) => seen,
-            None => node.settings().await?.revision,
+            None => current(node).await?.revision,
         };
-        let mode = request.mode;
+        let mode = request.mode();
         let mut change = RedundancyChange::default();
         change.yaml = Some(request.yaml.clone());
         let effect = crate::classes::print_effect(node, change, &mut warnings).await?;
@@ -126,12 +127,17 @@ impl Apply {
         if effect.lowers && mode == ApplyMode::Replace && is_interactive && !yes {
             crate::consent::obtain("apply these settings").await?;
         }
-        let (applied, metadata) = node.apply_settings_verbosely(request).await?;
+        let (metadata, applied, _) = node.admin().apply_settings(request).await?.into_parts();
         node_cluster::warnings::print_new(&metadata, &warnings);
         form.write(&applied, changes)?;
         eprintln!("holdfast: {}", summary(mode, &applied));
         Ok(())
     }
+}
+
+async fn current(node: &AdminConnection) -> Result<Settings, AdminError> {
+    let response = node.admin().get_settings(GetSettingsRequest {}).await?;
+    Ok(response.into_inner())
 }
 
 fn summary(mode: ApplyMode, applied: &SettingsApplied) -> String {
@@ -164,8 +170,8 @@ struct Shown<'a> {
 }
 
 /// `settings show`.
-pub(crate) async fn show(node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
-    let shown = node.settings().await?;
+pub(crate) async fn show(node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
+    let shown = current(node).await?;
     let settings = yaml_serde::from_str(&shown.yaml).map_err(|error| {
         CallError::Broken(format!(
             "the node returned settings that are not valid YAML: {error}"
@@ -184,7 +190,7 @@ pub(crate) async fn edit(
     wait: Duration,
     form: OutputFormat,
 ) -> Result<(), AdminError> {
-    let shown = transport.open().await?.settings().await?;
+    let shown = current(&transport.open().await?).await?;
     let mut draft = tempfile::Builder::new()
         .prefix("holdfast-settings-")
         .suffix(".yaml")
@@ -215,7 +221,7 @@ pub(crate) async fn edit(
                 "{key} is a node key; set it in each node's config file"
             )));
         }
-        apply.at(&mut transport.open().await?, form).await
+        apply.at(&transport.open().await?, form).await
     };
     applying.await.inspect_err(|_| {
         draft.disable_cleanup(true);

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use api_admin::port::{
+use api_admin::proto::{
     Backend, BackendState, ClusterStatus, NodeStatus, ObjectStat, ReplicaState, Role, Settings,
-    SettingsApplied, Token,
+    SettingsApplied, StoredShard, Token,
 };
-use api_admin::proto::StoredShard;
 use comfy_table::Table;
 use raft::{Clock, SystemClock};
 
@@ -75,7 +74,7 @@ fn node_table(nodes: &[NodeStatus]) -> Table {
     ]);
     for node in nodes {
         let leaving = if node.leaving { ", leaving" } else { "" };
-        let mut row = vec![node.name.clone(), format!("{}{leaving}", role(node.role))];
+        let mut row = vec![node.name.clone(), format!("{}{leaving}", role(node.role()))];
         match &node.report {
             Some(report) => row.extend([
                 if node.reachable {
@@ -150,7 +149,7 @@ pub(crate) fn backends(backends: &[Backend]) -> String {
         "UNUSABLE FROM",
     ]);
     let mut backends = Vec::from_iter(backends);
-    backends.sort_by_key(|backend| backend.state == BackendState::Removed);
+    backends.sort_by_key(|backend| backend.state() == BackendState::Removed);
     for backend in backends {
         let names = |names: &[String]| match names {
             [] => UNKNOWN.to_owned(),
@@ -159,7 +158,7 @@ pub(crate) fn backends(backends: &[Backend]) -> String {
         table.add_row([
             backend.name.clone(),
             backend.kind.clone(),
-            match backend.state {
+            match backend.state() {
                 BackendState::Unknown => UNKNOWN,
                 BackendState::Attaching => "attaching",
                 BackendState::Active => "active",
@@ -255,7 +254,7 @@ pub(crate) fn object(object: &ObjectStat, shards: &[StoredShard]) -> String {
                 blob.length.to_string(),
                 sealed.clone(),
                 backend,
-                match replica.state {
+                match replica.state() {
                     ReplicaState::Unknown => UNKNOWN,
                     ReplicaState::Present => "present",
                     ReplicaState::Suspect => "suspect",
@@ -278,9 +277,9 @@ mod tests {
 
     #[test]
     fn removed_backends_come_last() {
-        let backend = |name: &str, state| Backend {
+        let backend = |name: &str, state: BackendState| Backend {
             name: name.to_owned(),
-            state,
+            state: state.into(),
             ..Backend::default()
         };
         let shown = backends(&[

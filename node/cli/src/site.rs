@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::sites_client::SitesClient;
 use api_admin::proto::{SiteOptions, SitePairing, SiteStatus};
 use clap::{Args, Subcommand};
@@ -120,7 +120,7 @@ impl SiteArgs {
 impl SiteCommand {
     pub(crate) async fn at(
         self,
-        node: &AdminClient,
+        node: &AdminConnection,
         timeout: Duration,
         form: OutputFormat,
     ) -> Result<(), AdminError> {

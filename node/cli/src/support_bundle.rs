@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use api_admin::proto::GetSupportReportRequest;
 use api_admin::proto::diagnosis_client::DiagnosisClient;
-use api_admin::{AdminClient, CallError};
+use api_admin::proto::{GetStatusRequest, GetSupportReportRequest};
+use api_admin::{AdminConnection, CallError};
 use node_common::human::{printable, printable_json};
 use node_server::pki::{Existing, write_file};
 use serde::Serialize;
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::AdminError;
 
-pub(crate) async fn write(node: &mut AdminClient, file: &Path, limit: Duration) -> Result<(), AdminError> {
+pub(crate) async fn write(node: &AdminConnection, file: &Path, limit: Duration) -> Result<(), AdminError> {
     if file.exists() {
         return Err(AdminError::other("the file already exists; choose another name"));
     }
@@ -27,8 +27,12 @@ pub(crate) async fn write(node: &mut AdminClient, file: &Path, limit: Duration) 
     }
     let mut bundle = serde_json::to_value(report)?;
     bundle["created"] = json!(raft_time::timestamp().to_string());
-    bundle["status"] = part("status", limit, Box::pin(node.status())).await;
-    bundle["jobs"] = part("jobs", limit, Box::pin(node.jobs())).await;
+    let status = async {
+        let response = node.admin().get_status(GetStatusRequest {}).await?;
+        Ok::<_, CallError>(response.into_inner())
+    };
+    bundle["status"] = part("status", limit, Box::pin(status)).await;
+    bundle["jobs"] = part("jobs", limit, Box::pin(crate::jobs::list(node))).await;
     let json = printable_json(&format!("{bundle:#}\n"));
     write_file(file, &json, 0o600, Existing::Keep).map_err(AdminError::other)?;
     let file = file.display();

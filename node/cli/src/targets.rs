@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::targets_client::TargetsClient;
 use api_admin::proto::{
     AddTargetRequest, ListTargetsRequest, SkipEventRequest, TargetGrant, TargetList, TargetName,
@@ -103,7 +103,7 @@ pub(crate) struct AddArgs {
 }
 
 impl TargetsCommand {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = TargetsClient::new(node.channel());
         let response = match self {
             Self::List => client.list_targets(ListTargetsRequest::default()).await?,

@@ -1,7 +1,7 @@
 //! `holdfast admin cluster upgrade`.
 
-use api_admin::AdminClient;
-use api_admin::port::{NodeLevels, Upgrade};
+use api_admin::AdminConnection;
+use api_admin::proto::{FinalizeUpgradeRequest, GetUpgradeRequest, NodeLevels, Upgrade};
 use clap::{Args, Subcommand};
 
 use crate::show::UNKNOWN;
@@ -22,12 +22,16 @@ enum UpgradeCommand {
 }
 
 impl UpgradeArgs {
-    pub(crate) async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
+        let mut client = node.admin();
+        let before = client.get_upgrade(GetUpgradeRequest {}).await?.into_inner();
         let Some(UpgradeCommand::Finalize) = self.command else {
-            return form.write(&node.upgrade().await?, show);
+            return form.write(&before, show);
         };
-        let before = node.upgrade().await?;
-        let upgrade = node.finalize_upgrade().await?;
+        let upgrade = client
+            .finalize_upgrade(FinalizeUpgradeRequest {})
+            .await?
+            .into_inner();
         form.write(&upgrade, show)?;
         eprintln!("holdfast: {}", summary(before.feature_level, &upgrade));
         for feature in &before.features {

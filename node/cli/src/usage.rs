@@ -1,6 +1,6 @@
 //! `holdfast admin backends usage`.
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::usage_client::UsageClient;
 use api_admin::proto::{
     BackendUsage, BudgetUsage, ClientUsage, GetBackendUsageRequest, ListClientUsageRequest, Traffic,
@@ -37,7 +37,7 @@ pub(crate) struct UsageArgs {
 }
 
 impl UsageArgs {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         if self.by == "class" {
             if self.month.is_some() {
                 return Err(AdminError::Other(

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::directory_client::DirectoryClient;
 use api_admin::proto::teams_client::TeamsClient;
 use api_admin::proto::tenants_client::TenantsClient;
@@ -180,7 +180,7 @@ impl From<UserArgs> for UserChange {
 }
 
 impl CreateArgs {
-    async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = UsersClient::new(node.channel());
         let mut entities = Entities::new(node, form);
         for group in &self.groups {
@@ -211,7 +211,7 @@ impl CreateArgs {
 }
 
 impl UsersCommand {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = UsersClient::new(node.channel());
         let switch = |name, disabled| UserChange {
             name,
@@ -267,7 +267,7 @@ impl UsersCommand {
 }
 
 impl AccessKeysCommand {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = UsersClient::new(node.channel());
         let switch = |id, disabled| UpdateAccessKeyRequest { id, disabled };
         let (key, done) = match self {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::diagnosis_client::DiagnosisClient;
 use api_admin::proto::{NodeRequests, RequestTotal, RequestWatch, TracedRequest};
 use api_s3::port::current::Operation;
@@ -58,7 +58,7 @@ pub(crate) struct WatchArgs {
 impl WatchArgs {
     pub(crate) async fn at(
         self,
-        node: &AdminClient,
+        node: &AdminConnection,
         is_top: bool,
         form: OutputFormat,
     ) -> Result<(), AdminError> {

@@ -1,6 +1,6 @@
 //! `holdfast admin buckets website`.
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::websites_client::WebsitesClient;
 use api_admin::proto::{BucketWebsite, PublishWebsiteRequest, WebsiteHost};
 use clap::Subcommand;
@@ -42,7 +42,7 @@ pub(crate) enum WebsiteCommand {
 }
 
 impl WebsiteCommand {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = WebsitesClient::new(node.channel());
         let mut change = PublishWebsiteRequest::default();
         match self {

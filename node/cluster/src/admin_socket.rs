@@ -7,8 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api_admin::CallerStream;
-use api_admin::port::AdminCaller;
+use api_admin::{AdminCaller, CallerStream};
 use futures_util::{Stream, stream};
 use tokio::net::{UnixListener, UnixStream};
 

@@ -3,11 +3,11 @@
 mod named_keys;
 mod objects;
 
-use api_admin::port::{BackendAction, ChangeBackend, ControlJob, JobAction, Probe};
 use api_admin::proto::{
-    BucketNames, CordonRequest, DeleteAccessKeyRequest, DeleteUserRequest, EntityChange, EntityGrant,
-    EntityName, GetLogLevelRequest, LogLevel, NewAccessKey, RotateAccessKeyRequest, RotateBucketKeyRequest,
-    UpdateAccessKeyRequest, UserChange,
+    BackendAction, BucketNames, ChangeBackendRequest, ControlJobRequest, CordonRequest,
+    DeleteAccessKeyRequest, DeleteUserRequest, EntityChange, EntityGrant, EntityName, GetLogLevelRequest,
+    JobAction, LogLevel, NewAccessKey, Probe, ProbeBackendRequest, RotateAccessKeyRequest,
+    RotateBucketKeyRequest, UpdateAccessKeyRequest, UserChange,
 };
 use maud::{Markup, html};
 use node_common::human::bytes;
@@ -27,9 +27,12 @@ pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
     let is_on = form.has("on");
     let message = match action {
         "probe" => {
+            let request = ProbeBackendRequest {
+                backend: name.clone(),
+            };
             return Ok(Done::details(show_probe(
                 &name,
-                &context.call::<calls::ProbeBackend>(name.clone()).await?,
+                &context.call::<calls::ProbeBackend>(request).await?,
             )));
         }
         "cordon" => {
@@ -52,9 +55,9 @@ pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
                 BackendAction::Cancel
             };
             context
-                .call::<calls::ChangeBackend>(ChangeBackend {
+                .call::<calls::ChangeBackend>(ChangeBackendRequest {
                     backend: name,
-                    action,
+                    action: action.into(),
                 })
                 .await?;
             if is_on {
@@ -193,9 +196,11 @@ pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
 }
 
 async fn control(context: &ConsoleContext<'_>, job: String, action: JobAction) -> Result<(), Problem> {
+    let action = action.into();
     context
-        .call::<calls::ControlJob>(ControlJob { job, action })
-        .await
+        .call::<calls::ControlJob>(ControlJobRequest { job, action })
+        .await?;
+    Ok(())
 }
 
 fn rights_change(form: &Params) -> EntityChange {

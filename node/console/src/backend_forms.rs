@@ -1,6 +1,6 @@
 //! The forms that add and change a backend, through the calls of `holdfast admin backends add` and `set`.
 
-use api_admin::proto::{BackendEdit, EditedBackend};
+use api_admin::proto::{BackendEdit, EditedBackend, GetSettingsRequest};
 use maud::{Markup, html};
 use node_common::human::bytes;
 use node_config::parse_size;
@@ -194,7 +194,7 @@ async fn shown_entry(context: &ConsoleContext<'_>) -> Result<(u64, Value), Probl
     if !is_managed(context)? {
         return Err(Problem::invalid(UNMANAGED));
     }
-    let shown = context.call::<calls::GetSettings>(()).await?;
+    let shown = context.call::<calls::GetSettings>(GetSettingsRequest {}).await?;
     let settings: Value = yaml_serde::from_str(&shown.yaml).map_err(Problem::internal)?;
     let mut entries = settings["backends"].as_array().into_iter().flatten();
     let entry = entries.find(|entry| entry["name"] == context.params.get("name"));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api_admin::port::{AdminCaller, AdminGateway};
+use api_admin::proto::admin_server::Admin;
 use api_admin::proto::backends_server::Backends;
 use api_admin::proto::buckets_server::Buckets;
 use api_admin::proto::classes_server::Classes;
@@ -22,7 +22,7 @@ use api_admin::proto::transfer_runs_server::TransferRuns;
 use api_admin::proto::transfers_server::Transfers;
 use api_admin::proto::usage_server::Usage;
 use api_admin::proto::users_server::Users;
-use api_admin::{port, proto};
+use api_admin::{AdminCaller, proto};
 use api_s3::port::Caller;
 use node_admin::Administrator;
 use node_admin::base::error::Error;
@@ -78,8 +78,8 @@ macro_rules! calls {
     )+};
 }
 
-/// Declares calls of the topic services.
-macro_rules! topics {
+/// Declares calls of the gRPC services.
+macro_rules! rpcs {
     ($($name:ident($input:ident) -> $output:ident = $method:path;)+) => {
         calls! {$(
             $name(message: proto::$input) -> proto::$output = |call| {
@@ -99,11 +99,14 @@ macro_rules! topics {
     };
 }
 
-topics! {
+rpcs! {
     AddBackend(BackendEdit) -> EditedBackend = Backends::add_backend;
+    ApplySettings(ApplySettingsRequest) -> SettingsApplied = Admin::apply_settings;
     AwaitNextSecond(RestorePlan) -> HistoryTime = History::await_next_second;
     CancelKeyDestruction(NamedKeyRequest) -> NamedKey = NamedKeys::cancel_key_destruction;
+    ChangeBackend(ChangeBackendRequest) -> Done = Admin::change_backend;
     ChangeEntity(EntityChange) -> Entity = Teams::change_entity;
+    ControlJob(ControlJobRequest) -> Done = Admin::control_job;
     Cordon(CordonRequest) -> CordonResponse = Placement::cordon;
     CreateAccessKey(CreateAccessKeyRequest) -> NewAccessKey = Users::create_access_key;
     CreateNamedKey(CreateNamedKeyRequest) -> NamedKey = NamedKeys::create_named_key;
@@ -122,14 +125,19 @@ topics! {
     GetEntity(EntityName) -> Entity = Teams::get_entity;
     GetLogLevel(GetLogLevelRequest) -> LogLevel = Logging::get_log_level;
     GetRebalance(GetRebalanceRequest) -> Rebalance = Placement::get_rebalance;
+    GetSettings(GetSettingsRequest) -> Settings = Admin::get_settings;
     GetSignOn(GetSignOnRequest) -> SignOnSettings = SignOn::get_sign_on;
+    GetStatus(GetStatusRequest) -> ClusterStatus = Admin::get_status;
     GrantNamedKey(GrantNamedKeyRequest) -> NamedKey = NamedKeys::grant_named_key;
     InviteMachine(InviteMachineRequest) -> Invitation = Cluster::invite_machine;
     ListAccess(ListAccessRequest) -> AccessList = Explain::list_access;
+    ListBackends(ListBackendsRequest) -> BackendList = Admin::list_backends;
     ListBuckets(ListBucketsRequest) -> ListBucketsResponse = Buckets::list_buckets;
     ListClasses(ListClassesRequest) -> ClassList = Classes::list_classes;
+    ListDrains(ListDrainsRequest) -> DrainList = Admin::list_drains;
     ListEntities(ListEntitiesRequest) -> EntityList = Teams::list_entities;
     ListHistory(ListHistoryRequest) -> HistoryPage = History::list_history;
+    ListJobs(ListJobsRequest) -> JobList = Admin::list_jobs;
     ListKeys(ListKeysRequest) -> KeyList = Keys::list_keys;
     ListLogLines(ListLogLinesRequest) -> LogLineList = Logging::list_log_lines;
     ListNamedKeys(ListNamedKeysRequest) -> NamedKeyList = NamedKeys::list_named_keys;
@@ -139,31 +147,23 @@ topics! {
     ListSkipped(ListSkippedRequest) -> SkippedList = Transfers::list_skipped;
     ListUsers(ListUsersRequest) -> UserList = Users::list_users;
     PlanRestore(RestoreRequest) -> RestorePlan = History::plan_restore;
+    ProbeBackend(ProbeBackendRequest) -> Probe = Admin::probe_backend;
     RestoreBucket(RestorePlan) -> RestorePlan = History::restore_bucket;
     RestoreObjects(RestoreObjectsRequest) -> RestoreProgress = History::restore_objects;
+    RevokeToken(RevokeTokenRequest) -> Done = Admin::revoke_token;
     RotateAccessKey(RotateAccessKeyRequest) -> NewAccessKey = Users::rotate_access_key;
     RotateBucketKey(RotateBucketKeyRequest) -> BucketKey = Keys::rotate_bucket_key;
     RotateNamedKey(NamedKeyRequest) -> NamedKey = NamedKeys::rotate_named_key;
     SetBucketOwner(BucketOwner) -> BucketOwner = Tenants::set_bucket_owner;
     SetLogLevel(LogLevel) -> LogLevel = Logging::set_log_level;
+    StatObject(StatObjectRequest) -> ObjectStat = Admin::stat_object;
     UpdateAccessKey(UpdateAccessKeyRequest) -> UserAccessKey = Users::update_access_key;
     UpdateBackend(BackendEdit) -> EditedBackend = Backends::update_backend;
     UpdateUser(UserChange) -> User = Users::update_user;
 }
 
 calls! {
-    ApplySettings(request: port::ApplySettings) -> port::SettingsApplied = |call| call.node.apply_settings_as(call.admin, request).await?;
-    ChangeBackend(request: port::ChangeBackend) -> () = |call| call.node.change_backend_as(call.admin, request).await?;
-    ControlJob(request: port::ControlJob) -> () = |call| call.node.control_job_as(call.admin, request).await?;
-    GetSettings(_: ()) -> port::Settings = |call| call.node.settings().await?;
-    GetStatus(_: ()) -> port::ClusterStatus = |call| call.node.status().await?;
-    GetHealth(_: ()) -> (port::ClusterStatus, proto::Health) = |call| call.node.service()?.assess().await;
-    ListBackends(_: ()) -> Vec<port::Backend> = |call| call.node.backends().await?;
-    ListDrains(_: ()) -> Vec<port::Drain> = |call| call.node.drains().await?;
-    ListJobs(_: ()) -> Vec<port::Job> = |call| call.node.jobs().await?;
-    ProbeBackend(name: String) -> port::Probe = |call| call.node.probe_backend(call.admin.admin(), name).await?;
-    RevokeToken(id: String) -> () = |call| call.node.revoke_token(call.admin.admin(), id).await?;
-    StatObject(request: port::StatObject) -> port::ObjectStat = |call| call.node.stat_object_as(call.admin.admin(), request).await?;
+    GetHealth(_: ()) -> (proto::ClusterStatus, proto::Health) = |call| call.node.service()?.assess().await;
     ListShards(blobs: Vec<String>) -> Vec<proto::StoredShard> = |call| call.node.service()?.shards(blobs).await?;
     // From this node's state, which needs no leader.
     ListTokens(_: ()) -> Vec<(raft_types::TokenId, raft_types::records::TokenRecord)> =

@@ -4,7 +4,7 @@ pub(crate) mod session;
 
 use std::sync::Arc;
 
-use api_admin::port::AdminCaller;
+use api_admin::AdminCaller;
 use api_s3::port::{BucketName, Caller};
 use http::StatusCode;
 use http::uri::Authority;

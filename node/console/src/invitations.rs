@@ -1,7 +1,6 @@
 //! Invites a machine into the cluster, and revokes invitations.
 
-use api_admin::port::NodeStatus;
-use api_admin::proto::InviteMachineRequest;
+use api_admin::proto::{InviteMachineRequest, NodeStatus, RevokeTokenRequest};
 use maud::{Markup, html};
 use node_common::human::{moment, span};
 use node_config::parse_duration;
@@ -96,8 +95,9 @@ pub(crate) async fn invite(context: &ConsoleContext<'_>) -> Result<Done, Problem
 }
 
 pub(crate) async fn revoke(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
+    let id = context.params.text("id");
     context
-        .call::<calls::RevokeToken>(context.params.text("id"))
+        .call::<calls::RevokeToken>(RevokeTokenRequest { id })
         .await?;
     Ok(Done::message("Invitation revoked."))
 }

@@ -22,7 +22,7 @@ use std::future::Future;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use api_admin::port::{Admin, AdminCaller};
+use api_admin::AdminCaller;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Request, Response, StatusCode};
@@ -90,16 +90,9 @@ pub trait Lifecycle: Send + Sync + 'static {
         Ok(())
     }
 
-    /// The admin that an access key and its secret stand for, if the key carries a role.
-    fn admin_of<'a>(&'a self, _access_key: &'a str, _secret: &'a str) -> BoxFuture<'a, Option<Admin>> {
+    /// The caller that an access key and its secret stand for, if the key carries a role.
+    fn caller_of<'a>(&'a self, _access_key: &'a str, _secret: &'a str) -> BoxFuture<'a, Option<AdminCaller>> {
         Box::pin(std::future::ready(None))
-    }
-
-    /// Like [`admin_of`](Self::admin_of), with the key's role and expiry. The result is also an extension of the request
-    /// that [`admin_request`](Self::admin_request) gets.
-    fn caller_of<'a>(&'a self, access_key: &'a str, secret: &'a str) -> BoxFuture<'a, Option<AdminCaller>> {
-        let admin = self.admin_of(access_key, secret);
-        Box::pin(async move { admin.await.map(AdminCaller::from_released) })
     }
 
     /// Answers a request to the web console; `None` if this process has none.
@@ -111,8 +104,8 @@ pub trait Lifecycle: Send + Sync + 'static {
         None
     }
 
-    /// Answers an authenticated request to the HTTP admin API. The request's extension `Option<Admin>` is the result
-    /// of [`admin_of`](Self::admin_of), and `None` for the token.
+    /// Answers an authenticated request to the HTTP admin API. The request's extension `Option<AdminCaller>` is the
+    /// result of [`caller_of`](Self::caller_of), and `None` for the token.
     fn admin_request(&self, _client: IpAddr, _request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
         let mut response = Response::default();
         *response.status_mut() = StatusCode::NOT_FOUND;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use api_admin::port::ClusterStatus;
+use api_admin::proto::ClusterStatus;
 use node_admin::Administrator;
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::standalone_disk;

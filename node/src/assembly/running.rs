@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::port::{Admin, AdminCaller, AdminRole, CredentialKind};
+use api_admin::{AdminCaller, AdminRole, CredentialKind};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -312,11 +312,6 @@ impl Lifecycle for RunningNode {
         Ok(())
     }
 
-    fn admin_of<'a>(&'a self, access_key: &'a str, secret: &'a str) -> BoxFuture<'a, Option<Admin>> {
-        let caller = self.caller_of(access_key, secret);
-        async move { caller.await.as_ref().map(AdminCaller::admin) }.boxed()
-    }
-
     fn caller_of<'a>(&'a self, access_key: &'a str, secret: &'a str) -> BoxFuture<'a, Option<AdminCaller>> {
         self.console.caller_of(access_key, secret).boxed()
     }
@@ -330,11 +325,8 @@ impl Lifecycle for RunningNode {
     }
 
     fn admin_request(&self, client: IpAddr, request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
-        let caller = match request.extensions().get::<Option<Admin>>() {
-            Some(Some(user)) => match request.extensions().get::<AdminCaller>() {
-                Some(caller) => caller.clone(),
-                None => AdminCaller::from_released(user.clone()),
-            },
+        let caller = match request.extensions().get::<Option<AdminCaller>>() {
+            Some(Some(caller)) => caller.clone(),
             Some(None) => {
                 let name = format!("admin token from {client}");
                 AdminCaller::new(name, AdminRole::Admin, CredentialKind::Token, None)

@@ -6,12 +6,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tonic_prost_build::Builder;
+use protox::prost_reflect::prost_types::field_descriptor_proto::Type;
 
-const ADMIN_PROTO: &str = "proto/admin.proto";
-const ADMIN_CODE: &str = "admin/src/wire/holdfast.admin.v1.rs";
-/// Generated from all other `.proto` files. They must not import `admin.proto`, whose types would be generated twice.
-const TOPICS_CODE: &str = "admin/src/wire/holdfast.admin.v1.topics.rs";
+/// The prefix of every full name. All files share one package.
+const PACKAGE: &str = ".holdfast.admin.v1.";
 /// The generator names its output after the protobuf package.
 const OUTPUT: &str = "holdfast.admin.v1.rs";
 /// Messages that contain secrets. They implement `Debug` by hand.
@@ -30,50 +28,11 @@ const SECRET: [&str; 12] = [
     "holdfast.admin.v1.IssuedToken",
 ];
 
-/// The files that were released with exhaustive messages. All other messages are `#[non_exhaustive]`, so that they can
-/// get more fields.
-const EXHAUSTIVE: &[&str] = &[
-    "buckets.proto",
-    "keys.proto",
-    "logging.proto",
-    "placement.proto",
-    "transfers.proto",
-    "usage.proto",
-    "users.proto",
-];
-
 fn in_api(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join(path)
 }
 
-fn check_or_update(builder: Builder, protos: &[PathBuf], code: &str) {
-    let descriptors = protox::compile(protos, [in_api("proto")]).unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    builder
-        .skip_debug(SECRET)
-        .emit_rerun_if_changed(false)
-        .out_dir(folder.path())
-        .compile_fds(descriptors)
-        .unwrap();
-    let generated = fs::read_to_string(folder.path().join(OUTPUT)).unwrap();
-    if std::env::var_os("UPDATE_GENERATED").is_some() {
-        fs::write(in_api(code), generated).unwrap();
-        return;
-    }
-    assert!(
-        fs::read_to_string(in_api(code)).unwrap_or_default() == generated,
-        "{code} is out of date; run this test with UPDATE_GENERATED=1"
-    );
-}
-
-#[test]
-fn the_code_of_the_admin_interface_is_that_of_its_definition() {
-    let builder = tonic_prost_build::configure().bytes(".");
-    check_or_update(builder, &[in_api(ADMIN_PROTO)], ADMIN_CODE);
-}
-
-#[test]
-fn topic_services_are_up_to_date() {
+fn generate() -> String {
     let mut protos: Vec<PathBuf> = fs::read_dir(in_api("proto"))
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -81,25 +40,44 @@ fn topic_services_are_up_to_date() {
         .collect();
     protos.sort();
     assert_eq!(protos.len(), api_admin::PROTO_FILES.len());
-    // All files share one package, so compiling them together detects duplicate names.
-    protox::compile(&protos, [in_api("proto")]).unwrap();
-    protos.retain(|path| !path.ends_with(ADMIN_PROTO));
-    // With default methods, a public server trait can gain a call.
+    let descriptors = protox::compile(&protos, [in_api("proto")]).unwrap();
+
     let mut builder = tonic_prost_build::configure()
-        .generate_default_stubs(true)
         .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")
-        .field_attribute(".holdfast.admin.v1.StatusFinding.backends", "#[serde(skip)]")
-        .message_attribute(".", "#[serde(default)]");
-    let topics = protox::compile(&protos, [in_api("proto")]).unwrap();
-    let extensible = topics
-        .file
-        .iter()
-        .filter(|file| !EXHAUSTIVE.contains(&file.name()));
-    for message in extensible.flat_map(|file| &file.message_type) {
-        builder = builder.message_attribute(
-            format!(".holdfast.admin.v1.{}", message.name()),
-            "#[non_exhaustive]",
-        );
+        .message_attribute(".", "#[serde(default)]")
+        .message_attribute(format!("{PACKAGE}Loss"), "#[derive(PartialOrd, Ord)]")
+        .enum_attribute(".", r#"#[serde(rename_all = "snake_case")]"#);
+    // `--json` shows the value of an enum field by its name.
+    for message in descriptors.file.iter().flat_map(|file| &file.message_type) {
+        for field in message.field.iter().filter(|field| field.r#type() == Type::Enum) {
+            let name = field.type_name().strip_prefix(PACKAGE).unwrap();
+            builder = builder.field_attribute(
+                format!("{PACKAGE}{}.{}", message.name(), field.name()),
+                format!(r#"#[serde(with = "ByName::<{name}>")]"#),
+            );
+        }
     }
-    check_or_update(builder, &protos, TOPICS_CODE);
+
+    let folder = tempfile::tempdir().unwrap();
+    builder
+        .skip_debug(SECRET)
+        .emit_rerun_if_changed(false)
+        .out_dir(folder.path())
+        .compile_fds(descriptors)
+        .unwrap();
+    fs::read_to_string(folder.path().join(OUTPUT)).unwrap()
+}
+
+#[test]
+fn generated_code_is_up_to_date() {
+    let generated = generate();
+    let path = in_api("admin/src/wire").join(OUTPUT);
+    if std::env::var_os("UPDATE_GENERATED").is_some() {
+        fs::write(path, generated).unwrap();
+        return;
+    }
+    assert!(
+        fs::read_to_string(path).unwrap_or_default() == generated,
+        "{OUTPUT} is out of date; run this test with UPDATE_GENERATED=1"
+    );
 }

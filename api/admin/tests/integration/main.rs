@@ -7,5 +7,6 @@
     reason = "tests fail by panicking"
 )]
 
-mod admin;
 mod generated;
+mod messages;
+mod transport;

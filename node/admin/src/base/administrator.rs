@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use api_admin::port::ClusterStatus;
+use api_admin::proto::ClusterStatus;
 use node_common::findings::{Code, Finding};
 use raft::MetadataHandle;
 

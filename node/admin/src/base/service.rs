@@ -211,7 +211,7 @@ pub(crate) fn invalid(why: impl ToString) -> Error {
 }
 
 /// The revision of the setting that a console form was filled in from. It travels as an extension of the request,
-/// because the released messages have no field for it.
+/// because the messages have no field for it.
 #[derive(Clone, Copy, Default)]
 pub struct Seen(pub Option<raft_types::Digest>);
 

@@ -4,7 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_admin::CallerStream;
 use api_admin::proto::accounts_server::AccountsServer;
+use api_admin::proto::admin_server::AdminServer;
 use api_admin::proto::backends_server::BackendsServer;
 use api_admin::proto::buckets_server::BucketsServer;
 use api_admin::proto::classes_server::ClassesServer;
@@ -32,7 +34,6 @@ use api_admin::proto::transfers_server::TransfersServer;
 use api_admin::proto::usage_server::UsageServer;
 use api_admin::proto::users_server::UsersServer;
 use api_admin::proto::websites_server::WebsitesServer;
-use api_admin::{CallerStream, serve_callers, with_admin_service};
 use futures_util::{Stream, stream};
 use node_cluster::admin_socket::LocalSocket;
 use node_server::http::Listener;
@@ -49,10 +50,11 @@ use crate::dispatch::http_api::HttpApi;
 /// Grace period for in-flight requests at shutdown.
 const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 
-/// `Admin`, reflection and one service per topic, behind the role check.
+/// Reflection and the services of `api/proto/`, behind the role check.
 pub(crate) fn services(administrator: &Administrator) -> Routes {
-    let topics = crate::dispatch::reflection::routes()
+    let routes = crate::dispatch::reflection::routes()
         .add_service(AccountsServer::new(administrator.clone()))
+        .add_service(AdminServer::new(administrator.clone()))
         .add_service(BackendsServer::new(administrator.clone()))
         .add_service(BucketsServer::new(administrator.clone()))
         .add_service(ClassesServer::new(administrator.clone()))
@@ -80,10 +82,7 @@ pub(crate) fn services(administrator: &Administrator) -> Routes {
         .add_service(TeamsServer::new(administrator.clone()))
         .add_service(TenantsServer::new(administrator.clone()))
         .add_service(UsersServer::new(administrator.clone()));
-    crate::base::roles::guarded(
-        administrator.clone(),
-        with_admin_service(administrator.clone(), topics),
-    )
+    crate::base::roles::guarded(administrator.clone(), routes)
 }
 
 /// The admin listeners. Dropping this stops accepting connections.
@@ -152,7 +151,7 @@ impl AdminServers {
             let _ = stopping.wait_for(|stopping| *stopping).await;
         };
         self.serving
-            .spawn(serve_callers(services(&self.administrator), streams, stopped));
+            .spawn(api_admin::serve(services(&self.administrator), streams, stopped));
     }
 
     /// Stops accepting connections and gives in-flight requests a grace period to finish.

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::port::{Admin, BackendAction, ChangeBackend};
+use api_admin::AdminCaller;
+use api_admin::proto::{BackendAction, ChangeBackendRequest};
 use node_backend::identity::Verdict;
 use node_cluster::attachment::open::enter_backend;
 use node_cluster::backup::position::Position;
@@ -34,11 +35,13 @@ struct Named {
 }
 
 impl AdminService {
-    pub(crate) async fn change_backend(&self, admin: &Admin, request: ChangeBackend) -> Result<(), Error> {
-        let ChangeBackend {
-            backend: name,
-            action,
-        } = request;
+    pub(crate) async fn change_backend(
+        &self,
+        admin: &AdminCaller,
+        request: ChangeBackendRequest,
+    ) -> Result<(), Error> {
+        let action = request.action();
+        let name = request.backend;
         let named = self.find_backend(name.clone()).await;
         match action {
             BackendAction::Attach if matches!(named, Err(Error::NotFound(_))) => self.enter(&name).await,

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use api_admin::port::ApplyMode;
+use api_admin::proto::ApplyMode;
 use node_backend::BodyMemory;
 use node_backend::identity::Found;
 use node_cluster::attachment::access::BackendAccess;

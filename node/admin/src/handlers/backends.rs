@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_admin::port::{Backend, BackendState};
+use api_admin::proto::{Backend, BackendState};
 use node_storage::replicas::Backends;
 use raft_machine::{ReadTables, queries};
 use raft_types::records::{self, BackendRecord};
@@ -42,7 +42,7 @@ fn describe(
         name: row.name.to_string(),
         id: id.0,
         kind: row.kind,
-        state: state(row.state),
+        state: state(row.state).into(),
         replicas: counters.replicas,
         stored_bytes: counters.stored_bytes + counters.original_bytes,
         garbage: counters.garbage,

@@ -1,9 +1,8 @@
 //! `backup`.
 
-use api_admin::port::{Admin, Backup, JobAction};
-use bytes::Bytes;
+use api_admin::proto::JobAction;
+use api_admin::{AdminCaller, BackupStream, backup_stream};
 use futures_util::StreamExt;
-use futures_util::stream::BoxStream;
 use node_cluster::backup::BackupError;
 use node_cluster::backup::position::JOB;
 use node_cluster::settings::default_protection::backup_in_effect;
@@ -12,6 +11,7 @@ use node_config::BackupConfig;
 use node_server::lifecycle::chain;
 use raft_types::commands::{ControlJob, JobChange};
 use raft_types::{Command, Feature};
+use tonic::Status;
 
 use crate::base::error::Error;
 use crate::base::service::{AdminService, require};
@@ -31,24 +31,17 @@ impl AdminService {
         backup_in_effect(&self.config.lock().node.backup, &view)
     }
 
-    pub(crate) async fn back_up(
-        &self,
-        admin: &Admin,
-    ) -> Result<Backup<BoxStream<'static, Result<Bytes, Error>>>, Error> {
+    pub(crate) async fn back_up(&self, admin: &AdminCaller) -> Result<BackupStream, Error> {
         let begun = self.backup.stream().await;
         let pieces = begun.map_err(failed)?;
         let index = pieces.about().index;
         audit!(INFO, "admin.backup", %admin, index, "admin started a backup");
-        Ok(Backup {
-            index,
-            content: pieces
-                .map(|piece| piece.map_err(|error| Error::Internal(chain(&error))))
-                .boxed(),
-        })
+        let content = pieces.map(|piece| piece.map_err(|error| Status::internal(chain(&error))));
+        Ok(backup_stream(index, content))
     }
 
     /// Requests that the leader write a snapshot of the automatic backups.
-    pub(crate) async fn request_snapshot(&self, admin: &Admin, action: JobAction) -> Result<(), Error> {
+    pub(crate) async fn request_snapshot(&self, admin: &AdminCaller, action: JobAction) -> Result<(), Error> {
         if action != JobAction::Run || !self.backup_config().enabled {
             return Err(Error::Refused(
                 "automatic backups need backup.enabled: true, and cannot be paused".to_owned(),
@@ -64,7 +57,7 @@ impl AdminService {
         Ok(())
     }
 
-    pub(crate) async fn confirm_backup(&self, admin: &Admin, index: u64) -> Result<(), Error> {
+    pub(crate) async fn confirm_backup(&self, admin: &AdminCaller, index: u64) -> Result<(), Error> {
         self.backup.confirm(index).await.map_err(failed)?;
         audit!(INFO, "admin.backup.confirm", %admin, index, "admin confirmed a backup");
         Ok(())

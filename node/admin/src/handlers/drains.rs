@@ -1,6 +1,6 @@
 //! `backends progress`.
 
-use api_admin::port::{Drain, Hold};
+use api_admin::proto::{Drain, Hold};
 use node_planner::remaining_time;
 use node_storage::jobs::JobId;
 use raft::{Clock, SystemClock};

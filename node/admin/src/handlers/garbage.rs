@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_admin::port::{BackendGarbage, Garbage, Session};
+use api_admin::proto::{BackendGarbage, Garbage, Session};
 use node_planner::SealedEpochs;
 use node_storage::jobs::JobId;
 use raft_machine::queries::{self, EpochState};

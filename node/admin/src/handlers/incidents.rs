@@ -1,6 +1,7 @@
 //! `incidents`: lists and dismisses recorded invariant violations.
 
-use api_admin::port::{Admin, Incident};
+use api_admin::AdminCaller;
+use api_admin::proto::Incident;
 use node_common::audit;
 use raft_machine::{ReadTables, queries};
 use raft_types::records::IncidentRecord;
@@ -15,7 +16,7 @@ impl AdminService {
         Ok(known.into_iter().map(to_incident).collect())
     }
 
-    pub(crate) async fn dismiss_incident(&self, admin: &Admin, id: String) -> Result<Incident, Error> {
+    pub(crate) async fn dismiss_incident(&self, admin: &AdminCaller, id: String) -> Result<Incident, Error> {
         let known = self.query(recorded).await?;
         let Some((row, record)) = known.into_iter().find(|(row, _)| row.to_string() == id) else {
             return Err(not_recorded(&id));

@@ -40,7 +40,7 @@ impl Inventory for Administrator {
 
     async fn revoke_admin(&self, request: Request<RevokedAdmin>) -> Result<Response<RevokedAdmin>, Status> {
         let service = self.service()?;
-        let admin = api_admin::authenticated_admin(&request)?;
+        let admin = api_admin::authenticated_caller(&request)?;
         let name = request.get_ref().name.parse::<AdminName>();
         let name = name.map_err(|error| Error::Invalid(error.to_string()))?;
         service.query(|tables| require(tables, Feature::Secrets)).await?;

@@ -1,7 +1,7 @@
 //! `jobs`: combines the pause flags in the replicated state with the leader's job reports.
 
-use api_admin::port as admin;
-use api_admin::port::{Admin, ControlJob, Hold, JobAction};
+use api_admin::AdminCaller;
+use api_admin::proto::{ControlJobRequest, Hold, Job, JobAction};
 use node_common::audit;
 use node_common::findings::{Code, Finding};
 use node_storage::jobs::{AfterRecovery, HELD_AFTER_RECOVERY, JobId};
@@ -15,7 +15,7 @@ use crate::base::error::Error;
 use crate::base::service::{AdminService, by_node, name_of, require};
 
 impl AdminService {
-    pub(crate) async fn jobs(&self) -> Result<Vec<admin::Job>, Error> {
+    pub(crate) async fn jobs(&self) -> Result<Vec<Job>, Error> {
         let mut jobs = self.some_jobs(&JobId::ALL).await?;
         let held = self.held_jobs(&self.metadata.local())?;
         for job in &mut jobs {
@@ -47,7 +47,7 @@ impl AdminService {
         Ok(all)
     }
 
-    async fn some_jobs(&self, jobs: &'static [JobId]) -> Result<Vec<admin::Job>, Error> {
+    async fn some_jobs(&self, jobs: &'static [JobId]) -> Result<Vec<Job>, Error> {
         let overview = self.overview().await?;
         let leader = overview.leader;
         let reports = if leader == self.agreement.node {
@@ -67,8 +67,13 @@ impl AdminService {
         .await
     }
 
-    pub(crate) async fn control_job(&self, admin: &Admin, request: ControlJob) -> Result<(), Error> {
-        let ControlJob { job: name, action } = request;
+    pub(crate) async fn control_job(
+        &self,
+        admin: &AdminCaller,
+        request: ControlJobRequest,
+    ) -> Result<(), Error> {
+        let action = request.action();
+        let name = request.job;
         let row = name.clone();
         let is_paused = self
             .query(move |tables| Ok(queries::job(tables, &row)?))
@@ -169,13 +174,13 @@ fn describe(
     job: JobId,
     leader: NodeId,
     reports: &[JobReport],
-) -> Result<admin::Job, Error> {
+) -> Result<Job, Error> {
     let record = queries::job(tables, job.name())?;
-    let mut sum = admin::Job {
+    let mut sum = Job {
         name: job.name().to_owned(),
         node: name_of(tables, leader)?,
         paused: record.paused.then_some(record.pause_reason),
-        ..admin::Job::default()
+        ..Job::default()
     };
     sum.held
         .extend(crate::handlers::rebuild::problem(tables)?.map(|problem| Hold {

@@ -46,7 +46,7 @@ impl Keys for Administrator {
         request: Request<RotateBucketKeyRequest>,
     ) -> Result<Response<BucketKey>, Status> {
         let service = self.service()?;
-        let admin = api_admin::authenticated_admin(&request)?;
+        let admin = api_admin::authenticated_caller(&request)?;
         let name = bucket_name(&request.into_inner().bucket)?;
         let find = async |name: BucketName| {
             let found = service.query(move |tables| {

@@ -28,7 +28,7 @@ impl Logging for Administrator {
     }
 
     async fn set_log_level(&self, request: Request<LogLevel>) -> Result<Response<LogLevel>, Status> {
-        let admin = api_admin::authenticated_admin(&request)?;
+        let admin = api_admin::authenticated_caller(&request)?;
         let level = config::LogLevel::named(&request.get_ref().level)
             .ok_or_else(|| Status::invalid_argument("the level must be trace, debug, info, warn or error"))?;
         telemetry::set_log_level(level);

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api_admin::port::{ListLosses, Loss, LossPage};
-use api_admin::proto::VersionLocks;
+use api_admin::proto::{ListLossesRequest, Loss, LossPage, VersionLocks};
 use node_common::findings::{Code, Finding};
 use node_storage::jobs::is_lost_original;
 use raft_machine::queries::{self, Lookup, LostContent};
@@ -23,7 +22,7 @@ const ORIGINALS_TOKEN: &str = "originals-";
 const WORK_LOOKED_AT: usize = 1_000;
 
 impl AdminService {
-    pub(crate) async fn losses(&self, request: ListLosses) -> Result<LossPage, Error> {
+    pub(crate) async fn losses(&self, request: ListLossesRequest) -> Result<LossPage, Error> {
         let mut unreachable = Vec::new();
         if request.without.is_some() {
             let overview = self.settled_overview().await.ok_or_else(no_leader)?;
@@ -131,7 +130,7 @@ fn has_work(tables: &impl ReadTables, kind: WorkKind) -> Result<bool, Error> {
 
 fn page(
     tables: &impl ReadTables,
-    request: &ListLosses,
+    request: &ListLossesRequest,
     unreachable: &[BackendId],
 ) -> Result<LossPage, Error> {
     let rows = queries::backends(tables)?.into_iter();

@@ -5,8 +5,10 @@
 
 use std::time::Duration;
 
-use api_admin::port::{
-    Admin, IssueToken, IssuedToken, RemoveNode, ReplaceNode, SetVote, Token, TransferLeadership, Vote,
+use api_admin::AdminCaller;
+use api_admin::proto::{
+    IssueTokenRequest, IssuedToken, RemoveNodeRequest, ReplaceNodeRequest, SetVoteRequest, Token,
+    TransferLeadershipRequest, Vote,
 };
 use node_common::audit;
 use raft::{MemberRole, TransferError};
@@ -21,8 +23,8 @@ use crate::base::service::{AdminService, is_recent, name_of};
 use crate::{LONGEST_WAIT, LOOK_EVERY};
 
 impl AdminService {
-    pub(crate) async fn set_vote(&self, admin: &Admin, request: SetVote) -> Result<(), Error> {
-        let (vote, expected) = match request.vote {
+    pub(crate) async fn set_vote(&self, admin: &AdminCaller, request: SetVoteRequest) -> Result<(), Error> {
+        let (vote, expected) = match request.vote() {
             Vote::Automatic => (VoteWish::Automatic, None),
             Vote::Voter => (VoteWish::Voter, Some(MemberRole::Voter)),
             Vote::Learner => (VoteWish::Learner, Some(MemberRole::Learner)),
@@ -47,7 +49,11 @@ impl AdminService {
         }
     }
 
-    pub(crate) async fn remove_node(&self, admin: &Admin, request: RemoveNode) -> Result<(), Error> {
+    pub(crate) async fn remove_node(
+        &self,
+        admin: &AdminCaller,
+        request: RemoveNodeRequest,
+    ) -> Result<(), Error> {
         let node = self.named(&request.node).await?;
         self.keeps_majority(node, None).await?;
         self.keeps_disks(node, &request.node).await?;
@@ -55,7 +61,11 @@ impl AdminService {
         self.until_gone(node, &request.node, request.wait_ms).await
     }
 
-    pub(crate) async fn replace_node(&self, admin: &Admin, request: ReplaceNode) -> Result<(), Error> {
+    pub(crate) async fn replace_node(
+        &self,
+        admin: &AdminCaller,
+        request: ReplaceNodeRequest,
+    ) -> Result<(), Error> {
         if request.old == request.new {
             return Err(Error::Invalid("a node cannot replace itself".to_owned()));
         }
@@ -97,8 +107,8 @@ impl AdminService {
     /// Returns the name of the new leader.
     pub(crate) async fn transfer_leadership(
         &self,
-        admin: &Admin,
-        request: TransferLeadership,
+        admin: &AdminCaller,
+        request: TransferLeadershipRequest,
     ) -> Result<String, Error> {
         let to = match &request.to {
             Some(name) => Some(self.named(name).await?),
@@ -130,7 +140,11 @@ impl AdminService {
         Ok(name)
     }
 
-    pub(crate) async fn issue_token(&self, admin: &Admin, request: IssueToken) -> Result<IssuedToken, Error> {
+    pub(crate) async fn issue_token(
+        &self,
+        admin: &AdminCaller,
+        request: IssueTokenRequest,
+    ) -> Result<IssuedToken, Error> {
         self.check_unfenced()?;
         let name = request.name.map(NodeName::new).transpose();
         let name = name.map_err(|error| Error::Invalid(error.to_string()))?;
@@ -188,7 +202,7 @@ impl AdminService {
             .collect())
     }
 
-    pub(crate) async fn revoke_token(&self, admin: &Admin, id: &str) -> Result<(), Error> {
+    pub(crate) async fn revoke_token(&self, admin: &AdminCaller, id: &str) -> Result<(), Error> {
         let id: TokenId = id.parse().map_err(|_| {
             let why = "invalid token id: expected the 32 digits that follow `hfjoin-` in the token";
             Error::Invalid(why.to_owned())
@@ -197,7 +211,7 @@ impl AdminService {
     }
 
     /// Executes a membership command and logs which admin requested it.
-    pub(crate) async fn wish(&self, admin: &Admin, command: Command) -> Result<(), Error> {
+    pub(crate) async fn wish(&self, admin: &AdminCaller, command: Command) -> Result<(), Error> {
         let name = command.name();
         // A token command holds the digest of a secret.
         let detail = (!matches!(command, Command::IssueToken(_))).then(|| format!("{command:?}"));

@@ -1,7 +1,7 @@
 //! `object stat`.
 
-use api_admin::port::{Admin, ObjectStat, ReplicaState, StatObject, StoredBlob, StoredReplica};
-use api_admin::proto::StoredShard;
+use api_admin::AdminCaller;
+use api_admin::proto::{ObjectStat, ReplicaState, StatObjectRequest, StoredBlob, StoredReplica, StoredShard};
 use node_common::audit;
 use raft_machine::queries::{Lookup, PieceSpan};
 use raft_machine::{ReadTables, public_ids, queries};
@@ -15,7 +15,7 @@ use crate::base::service::AdminService;
 const BLOBS_PER_RESPONSE: usize = 500;
 
 impl AdminService {
-    pub(crate) async fn stat_object(&self, request: StatObject) -> Result<ObjectStat, Error> {
+    pub(crate) async fn stat_object(&self, request: StatObjectRequest) -> Result<ObjectStat, Error> {
         let cluster = self.identity.cluster;
         self.query(move |tables| stat(tables, cluster, &request)).await
     }
@@ -32,7 +32,7 @@ impl AdminService {
     }
 
     /// Logs an admin call that has read an object's metadata or replicas.
-    pub(crate) fn audit_object(&self, admin: &Admin, call: &str, bucket: &str, key: &str) {
+    pub(crate) fn audit_object(&self, admin: &AdminCaller, call: &str, bucket: &str, key: &str) {
         let key = self.config.lock().node.request_labels.object_keys.then_some(key);
         audit!(INFO, "admin.object", %admin, call, bucket, key, "admin inspected an object");
     }
@@ -41,7 +41,7 @@ impl AdminService {
 /// The version that a request names, with its bucket and key.
 pub(crate) fn lookup(
     tables: &impl ReadTables,
-    request: &StatObject,
+    request: &StatObjectRequest,
 ) -> Result<(BucketId, ObjectKey, ObjectRecord), Error> {
     let invalid = |error: &dyn std::fmt::Display| Error::Invalid(error.to_string());
     let bucket = BucketName::new(request.bucket.as_str()).map_err(|error| invalid(&error))?;
@@ -58,7 +58,11 @@ pub(crate) fn lookup(
     Ok((id, key, object))
 }
 
-fn stat(tables: &impl ReadTables, cluster: ClusterId, request: &StatObject) -> Result<ObjectStat, Error> {
+fn stat(
+    tables: &impl ReadTables,
+    cluster: ClusterId,
+    request: &StatObjectRequest,
+) -> Result<ObjectStat, Error> {
     let (id, key, object) = lookup(tables, request)?;
     let current = queries::current(tables, id, &key)?;
     let range = request.from..object.size;
@@ -167,13 +171,14 @@ fn replica(
     let backend =
         backend.ok_or_else(|| Error::Internal(format!("backend {} has no row", replica.backend)))?;
     let key = physical_key(tables, cluster, blob, replica)?;
+    let state = match replica.state {
+        records::ReplicaState::Present => ReplicaState::Present,
+        records::ReplicaState::Suspect => ReplicaState::Suspect,
+        records::ReplicaState::Removing => ReplicaState::Removing,
+    };
     Ok(StoredReplica {
         backend: backend.name.to_string(),
-        state: match replica.state {
-            records::ReplicaState::Present => ReplicaState::Present,
-            records::ReplicaState::Suspect => ReplicaState::Suspect,
-            records::ReplicaState::Removing => ReplicaState::Removing,
-        },
+        state: state.into(),
         physical_key: key.under(&backend.prefix),
     })
 }

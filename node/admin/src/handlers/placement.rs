@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use api_admin::port::StatObject;
 use api_admin::proto::placement_server::Placement;
 use api_admin::proto::{
     CordonRequest, CordonResponse, GetRebalanceRequest, Rebalance, RebalanceFlow, ReplicaVerification,
-    VerifyObjectRequest, VerifyObjectResponse,
+    StatObjectRequest, VerifyObjectRequest, VerifyObjectResponse,
 };
 use node_backend::listing::MAX_DELETE_BATCH;
 use node_common::audit;
@@ -38,7 +37,7 @@ impl Placement for Administrator {
     }
 
     async fn cordon(&self, request: Request<CordonRequest>) -> Result<Response<CordonResponse>, Status> {
-        let admin = api_admin::authenticated_admin(&request)?;
+        let admin = api_admin::authenticated_caller(&request)?;
         let service = self.service()?;
         let CordonRequest {
             backend: name,
@@ -67,7 +66,7 @@ impl Placement for Administrator {
         &self,
         request: Request<VerifyObjectRequest>,
     ) -> Result<Response<VerifyObjectResponse>, Status> {
-        let admin = api_admin::authenticated_admin(&request)?;
+        let admin = api_admin::authenticated_caller(&request)?;
         let service = self.service()?;
         let VerifyObjectRequest {
             bucket,
@@ -75,7 +74,7 @@ impl Placement for Administrator {
             version,
             from,
         } = request.into_inner();
-        let target = StatObject {
+        let target = StatObjectRequest {
             bucket: bucket.clone(),
             key: key.clone(),
             version,

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use api_admin::port::{Admin, Probe};
+use api_admin::AdminCaller;
+use api_admin::proto::Probe;
 use node_backend::capabilities::{CreateSupport, ListOrder};
 use node_common::audit;
 use node_server::lifecycle::chain;
@@ -14,7 +15,7 @@ use crate::base::service::{AdminService, backend_named, name_of};
 const ATTACH_WAIT: Duration = Duration::from_secs(10);
 
 impl AdminService {
-    pub(crate) async fn probe_backend(&self, admin: &Admin, name: &str) -> Result<Probe, Error> {
+    pub(crate) async fn probe_backend(&self, admin: &AdminCaller, name: &str) -> Result<Probe, Error> {
         let node = name_of(&self.metadata.local(), self.agreement.node)?;
         let find = || {
             self.backends

@@ -1,6 +1,7 @@
 //! `quarantine`: lists earlier incarnations whose data is retained, and ends their quarantine.
 
-use api_admin::port::{Admin, Quarantine};
+use api_admin::AdminCaller;
+use api_admin::proto::Quarantine;
 use node_common::audit;
 use raft_machine::{ReadTables, queries};
 use raft_types::{Command, Feature, IncarnationCounter, Outcome, commands};
@@ -15,7 +16,11 @@ impl AdminService {
         Ok(incarnations)
     }
 
-    pub(crate) async fn end_quarantine(&self, admin: &Admin, incarnation: u32) -> Result<Quarantine, Error> {
+    pub(crate) async fn end_quarantine(
+        &self,
+        admin: &AdminCaller,
+        incarnation: u32,
+    ) -> Result<Quarantine, Error> {
         self.refuse_before_accept().await?;
         self.query(move |tables| may_end(tables, incarnation)).await?;
         let end = Command::EndQuarantine(commands::EndQuarantine {

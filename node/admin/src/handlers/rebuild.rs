@@ -1,6 +1,7 @@
 //! `rebuild`: shows the report of `holdfast rebuild`, and accepts or deletes it.
 
-use api_admin::port::{Admin, Finding, FindingCount, ListFindings, Rebuild};
+use api_admin::AdminCaller;
+use api_admin::proto::{Finding, FindingCount, ListFindingsRequest, Rebuild};
 use node_common::audit;
 use node_common::findings::{self, Code};
 use raft_machine::{ReadTables, queries};
@@ -22,7 +23,7 @@ impl AdminService {
         self.query(last_rebuild).await
     }
 
-    pub(crate) async fn findings(&self, request: ListFindings) -> Result<Vec<Finding>, Error> {
+    pub(crate) async fn findings(&self, request: ListFindingsRequest) -> Result<Vec<Finding>, Error> {
         let Some(&kind) = FindingKind::ALL.iter().find(|kind| kind.name() == request.kind) else {
             return Err(Error::Invalid(format!(
                 "unknown report entry kind {:?}; `rebuild` lists the kinds",
@@ -45,7 +46,7 @@ impl AdminService {
         Ok(findings.collect())
     }
 
-    pub(crate) async fn accept_rebuild(&self, admin: &Admin) -> Result<Rebuild, Error> {
+    pub(crate) async fn accept_rebuild(&self, admin: &AdminCaller) -> Result<Rebuild, Error> {
         // If a rebuild exists, the feature level supports this command.
         self.rebuild().await?;
         let accepted = self
@@ -65,7 +66,7 @@ impl AdminService {
         self.rebuild().await
     }
 
-    pub(crate) async fn forget_rebuild(&self, admin: &Admin) -> Result<Rebuild, Error> {
+    pub(crate) async fn forget_rebuild(&self, admin: &AdminCaller) -> Result<Rebuild, Error> {
         let rebuild = self.rebuild().await?;
         self.refuse_before_accept().await?;
         audit!(INFO, "admin.rebuild.forget", %admin, "admin requested deletion of the rebuild report");

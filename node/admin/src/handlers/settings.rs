@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::port::{AdminCaller, ApplyMode, ApplySettings, Difference, Settings, SettingsApplied};
+use api_admin::AdminCaller;
+use api_admin::proto::{ApplyMode, ApplySettingsRequest, Difference, Settings, SettingsApplied};
 use node_cluster::attachment::open::enter_backend;
 use node_cluster::attachment::standalone_disk::check_disk;
 use node_cluster::settings::agreement::SettingsError;
@@ -46,7 +47,7 @@ impl AdminService {
     pub(crate) async fn apply_settings(
         &self,
         admin: &AdminCaller,
-        request: ApplySettings,
+        request: ApplySettingsRequest,
     ) -> Result<SettingsApplied, Error> {
         let (present, taken_by) = self.present().await?;
         let old = self.agreement.open(&present).map_err(unreadable)?;
@@ -69,7 +70,7 @@ impl AdminService {
             .changes_to(&new)
             .map_err(|problems| Error::Internal(problems.to_string()))?;
         if is_managed {
-            Box::pin(self.try_backends(&old, &new, &changes, request.mode)).await?;
+            Box::pin(self.try_backends(&old, &new, &changes, request.mode())).await?;
         }
         self.warn_of_effect(&old, &new, None).await?;
         let mut applied = SettingsApplied {
@@ -82,7 +83,7 @@ impl AdminService {
             changes: changes.into_iter().map(difference).collect(),
             waiting_for: Vec::new(),
         };
-        if request.mode == ApplyMode::Preview {
+        if request.mode() == ApplyMode::Preview {
             self.agreement.check_names(&new).await.map_err(refused)?;
             return Ok(applied);
         }

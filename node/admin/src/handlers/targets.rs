@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use api_admin::authenticated_admin;
-use api_admin::port::Admin;
 use api_admin::proto::targets_server::Targets;
 use api_admin::proto::{
     AddTargetRequest, ListTargetsRequest, SkipEventRequest, SkippedEvent, TargetGrant, TargetList,
     TargetName, TargetSummary, TargetTest,
 };
+use api_admin::{AdminCaller, authenticated_caller};
 use node_common::audit;
 use node_common::targets::{Target, TargetKind};
 use node_config::ClusterSettings;
@@ -44,7 +43,7 @@ impl Targets for Administrator {
     }
 
     async fn add_target(&self, request: Request<AddTargetRequest>) -> Result<Response<TargetList>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let request = request.into_inner();
         let entry = entry(&request);
@@ -58,7 +57,7 @@ impl Targets for Administrator {
     }
 
     async fn remove_target(&self, request: Request<TargetName>) -> Result<Response<TargetList>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let name = request.into_inner().name;
         let list = Box::pin(service.change_target(&admin, &name, Change::Remove)).await?;
@@ -82,7 +81,7 @@ impl Targets for Administrator {
     }
 
     async fn skip_event(&self, request: Request<SkipEventRequest>) -> Result<Response<SkippedEvent>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let SkipEventRequest {
             target,
@@ -136,7 +135,7 @@ fn skip(
 impl AdminService {
     pub(crate) async fn change_target(
         &self,
-        admin: &Admin,
+        admin: &AdminCaller,
         name: &str,
         change: Change,
     ) -> Result<TargetList, Error> {

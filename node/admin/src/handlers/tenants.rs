@@ -1,6 +1,6 @@
 //! The services of `api/proto/tenants.proto`.
 
-use api_admin::authenticated_admin;
+use api_admin::authenticated_caller;
 use api_admin::proto::directory_server::Directory;
 use api_admin::proto::tenants_server::Tenants;
 use api_admin::proto::{BlockedBucket, BucketOwner, ListPeopleRequest, People, Person, ReleasedName};
@@ -51,7 +51,7 @@ impl Directory for Administrator {
 #[tonic::async_trait]
 impl Tenants for Administrator {
     async fn set_bucket_owner(&self, request: Request<BucketOwner>) -> Result<Response<BucketOwner>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let shown = Seen::of(&request);
         let request = request.into_inner();
@@ -80,7 +80,7 @@ impl Tenants for Administrator {
         &self,
         request: Request<BlockedBucket>,
     ) -> Result<Response<BlockedBucket>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let (_, id, bucket) = service.tenants_bucket(&request.get_ref().bucket).await?;
         let text = if request.get_ref().lift {
@@ -112,7 +112,7 @@ impl Tenants for Administrator {
         &self,
         request: Request<ReleasedName>,
     ) -> Result<Response<ReleasedName>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let (name, exists) = service.tenant(&request.get_ref().name).await?;
         if exists {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api_admin::port::{Admin, LevelFeature, NodeLevels, Upgrade};
+use api_admin::AdminCaller;
+use api_admin::proto::{LevelFeature, NodeLevels, Upgrade};
 use node_common::audit;
 use node_config::protection;
 use node_server::lifecycle::chain;
@@ -70,7 +71,7 @@ impl AdminService {
     }
 
     /// Raises the feature level to the newest that any node supports, provided that all support it.
-    pub(crate) async fn finalize_upgrade(&self, admin: &Admin) -> Result<Upgrade, Error> {
+    pub(crate) async fn finalize_upgrade(&self, admin: &AdminCaller) -> Result<Upgrade, Error> {
         let mut levels = self.levels().await?;
         // Give nodes that have just started time to report.
         let patience = Instant::now() + RECENT;

@@ -1,6 +1,6 @@
 //! The `Websites` service of `api/proto/websites.proto`.
 
-use api_admin::authenticated_admin;
+use api_admin::authenticated_caller;
 use api_admin::proto::websites_server::Websites;
 use api_admin::proto::{BucketWebsite, PublishWebsiteRequest, WebsiteHost};
 use api_s3::port::BucketName;
@@ -33,7 +33,7 @@ impl Websites for Administrator {
         &self,
         request: Request<PublishWebsiteRequest>,
     ) -> Result<Response<BucketWebsite>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let request = request.into_inner();
         let bucket = BucketName::new(&request.bucket).map_err(|error| Error::Invalid(error.to_string()))?;
@@ -64,7 +64,7 @@ impl Websites for Administrator {
         &self,
         request: Request<WebsiteHost>,
     ) -> Result<Response<WebsiteHost>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let request = request.into_inner();
         let bucket = match &request.bucket {

@@ -8,8 +8,9 @@ mod monitor;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api_admin::port::{ClusterStatus, Difference, NodeReport, NodeStatus, Role, Vote};
-use api_admin::proto::{Assessment, Health, StatusFinding};
+use api_admin::proto::{
+    Assessment, ClusterStatus, Difference, Health, NodeReport, NodeStatus, Role, StatusFinding, Vote,
+};
 use consequences::{name_disks_of_unreachable_nodes, omit_disks_of_unreachable_nodes};
 use health::Findings;
 use idle_providers::IDLE_AFTER;
@@ -407,16 +408,17 @@ impl Facts<'_> {
             None => None,
         };
         let member = self.member(id);
+        let vote = match record.vote {
+            VoteWish::Automatic => Vote::Automatic,
+            VoteWish::Voter => Vote::Voter,
+            VoteWish::Learner => Vote::Learner,
+        };
         NodeStatus {
             name: record.name.to_string(),
             id: id.0,
-            role: self.role(id),
+            role: self.role(id).into(),
             reachable: member.is_some_and(|member| member.heard.is_some_and(is_recent)),
-            vote: match record.vote {
-                VoteWish::Automatic => Vote::Automatic,
-                VoteWish::Voter => Vote::Voter,
-                VoteWish::Learner => Vote::Learner,
-            },
+            vote: vote.into(),
             leaving: record.leaving,
             address: match member {
                 Some(member) if record.address.is_empty() => member.address.clone(),

@@ -1,14 +1,8 @@
 //! The `Buckets` service.
 
-use std::future::pending;
-
-use api_admin::port::Admin;
-use api_admin::proto::buckets_client::BucketsClient;
 use api_admin::proto::buckets_server::Buckets;
 use api_admin::proto::{ListBucketsRequest, ListBucketsResponse};
-use api_admin::{AdminClient, AdminStream, CallError, serve};
 use api_s3::port::{BucketName, CreateBucket, ObjectGateway, Versioning};
-use futures_util::{StreamExt, stream};
 use node_storage::testing::{World, bytes};
 use tonic::{Code, Request, Response, Status};
 
@@ -63,18 +57,4 @@ async fn list_is_paged_in_name_order() {
     let invalid = list(&world, Some("/"), 0).await.unwrap_err();
     assert_eq!(invalid.code(), Code::InvalidArgument);
     world.finish().await;
-}
-
-#[tokio::test]
-async fn missing_service_is_reported_as_an_older_release() {
-    let (here, io) = tokio::io::duplex(1 << 16);
-    let admin = Admin::Certified("ann".to_owned());
-    let streams = stream::iter([AdminStream { admin, io }]).chain(stream::pending());
-    let server = tokio::spawn(serve(Administrator::default(), streams, pending()));
-    let node = AdminClient::over(here).await.unwrap();
-    let mut client = BucketsClient::new(node.channel());
-    let response = client.list_buckets(ListBucketsRequest::default()).await;
-    let error = CallError::from(response.unwrap_err());
-    assert!(matches!(error, CallError::Unknown), "{error:?}");
-    server.abort();
 }

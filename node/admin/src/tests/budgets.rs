@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use api_admin::port::{AdminCaller, ApplyMode, ApplySettings};
-use api_admin::proto::Health;
+use api_admin::AdminCaller;
+use api_admin::proto::{ApplyMode, ApplySettingsRequest, Health};
 use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_backend::{ErrorKind, Operation};
 use node_cluster::attachment::open::enter_backend;
@@ -343,10 +343,10 @@ async fn a_removed_backend_is_attached_when_it_is_added_again() {
 
     // A change that merely keeps the entry must not bring the backend back.
     for (settings, is_removed) in [(&with, true), (&without, true), (&with, false)] {
-        let request = ApplySettings {
+        let request = ApplySettingsRequest {
             yaml: String::from_utf8(settings.document().to_vec()).unwrap(),
             seen: service.agreement.revision().unwrap(),
-            mode: ApplyMode::Replace,
+            mode: ApplyMode::Replace.into(),
             wait_ms: 0,
         };
         Box::pin(service.apply_settings(&AdminCaller::local(None), request))

@@ -1,9 +1,10 @@
 //! The `Classes` service, and drains that a class forbids.
 
-use api_admin::port::{Admin, BackendAction, ChangeBackend};
+use api_admin::AdminCaller;
 use api_admin::proto::classes_server::Classes;
 use api_admin::proto::{
-    ClassChange, ClassList, ListClassesRequest, ListShardsRequest, PreviewTransitionsRequest,
+    BackendAction, ChangeBackendRequest, ClassChange, ClassList, ListClassesRequest, ListShardsRequest,
+    PreviewTransitionsRequest,
 };
 use api_s3::documents::DAY_MILLIS;
 use node_common::findings::Code;
@@ -145,12 +146,12 @@ async fn rule_preview_counts_due_objects() {
 async fn drain_must_leave_enough_backends_for_the_coding() {
     let (world, _) = cluster().await;
     define(&world, "{name: GLACIER, erasure: '2+1'}");
-    let drain = ChangeBackend {
+    let drain = ChangeBackendRequest {
         backend: "memory-3".to_owned(),
-        action: BackendAction::Drain,
+        action: BackendAction::Drain.into(),
     };
     let result = admin_service(&world)
-        .change_backend(&Admin::Local { user: None }, drain)
+        .change_backend(&AdminCaller::local(None), drain)
         .await;
     assert!(result.unwrap_err().to_string().contains("storage class GLACIER"));
     world.finish().await;
@@ -165,12 +166,12 @@ async fn drain_needs_space_within_the_class() {
             .attached
             .quotas()
             .adopt(revision, [("memory-2".parse().unwrap(), quota)].into());
-        let drain = ChangeBackend {
+        let drain = ChangeBackendRequest {
             backend: "memory-1".to_owned(),
-            action: BackendAction::Drain,
+            action: BackendAction::Drain.into(),
         };
         let result = admin_service(&world)
-            .change_backend(&Admin::Local { user: None }, drain)
+            .change_backend(&AdminCaller::local(None), drain)
             .await;
         assert_eq!(result.is_err(), is_refused, "{result:?}");
     }
@@ -297,12 +298,12 @@ async fn list_omits_removed_backends() {
         .unwrap();
     world.take_down(2).await;
     for action in [BackendAction::Fence, BackendAction::Abandon] {
-        let change = ChangeBackend {
+        let change = ChangeBackendRequest {
             backend: "memory-3".to_owned(),
-            action,
+            action: action.into(),
         };
         admin_service(&world)
-            .change_backend(&Admin::Local { user: None }, change)
+            .change_backend(&AdminCaller::local(None), change)
             .await
             .unwrap();
     }

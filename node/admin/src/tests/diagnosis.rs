@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::port::AdminCaller;
+use api_admin::AdminCaller;
 use api_admin::proto::RequestWatch;
 use api_s3::port::{ObjectKey, Operation, RequestId};
 use api_s3::s3::{Ending, RequestDetails, RequestObserver, RequestRecord};

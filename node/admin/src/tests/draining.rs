@@ -1,7 +1,7 @@
 //! Backend lifecycle: attach, drain, cancel, remove and abandon.
 
-use api_admin::port::{Admin, BackendAction, ChangeBackend, Drain, ListLosses};
-use api_admin::proto::Retirement;
+use api_admin::AdminCaller;
+use api_admin::proto::{BackendAction, ChangeBackendRequest, Drain, ListLossesRequest, Retirement};
 use api_s3::port::WriteConditions;
 use node_backend::fault::{Fault, When};
 use node_backend::{Backend, ErrorKind, KeyPrefix, ListRequest, Listing, Operation};
@@ -35,12 +35,12 @@ async fn world() -> World {
 }
 
 async fn change(world: &World, action: BackendAction) -> Result<(), Error> {
-    let request = ChangeBackend {
+    let request = ChangeBackendRequest {
         backend: "memory-1".to_owned(),
-        action,
+        action: action.into(),
     };
     admin_service(world)
-        .change_backend(&Admin::Local { user: None }, request)
+        .change_backend(&AdminCaller::local(None), request)
         .await
 }
 
@@ -104,7 +104,7 @@ async fn assert_removed_without_a_trace(world: World) {
 }
 
 async fn lost(world: &World, without: Option<&str>) -> Vec<String> {
-    let request = ListLosses {
+    let request = ListLossesRequest {
         without: without.map(str::to_owned),
         from: String::new(),
     };
@@ -454,12 +454,12 @@ async fn attach_does_not_claim_the_damaged_disk_of_another_backend() {
     let key = world.key_of_replica(blob, &world.blob(blob).replicas[0]);
     world.backends[1].memory.plant(&key, bytes(1, 10));
     world.backends[1].memory.plant(IDENTITY, bytes(2, 200));
-    let request = ChangeBackend {
+    let request = ChangeBackendRequest {
         backend: "memory-2".to_owned(),
-        action: BackendAction::Attach,
+        action: BackendAction::Attach.into(),
     };
     let refused = admin_service(&world)
-        .change_backend(&Admin::Local { user: None }, request)
+        .change_backend(&AdminCaller::local(None), request)
         .await;
     assert!(
         format!("{refused:?}").contains("no replica that identifies it"),
@@ -547,11 +547,11 @@ async fn attach_creates_no_record_for_the_location_of_another_backend() {
     ));
     let service = admin_service(&world);
     Box::pin(service.agreement.reach(&settings)).await.unwrap();
-    let request = ChangeBackend {
+    let request = ChangeBackendRequest {
         backend: "again".to_owned(),
-        action: BackendAction::Attach,
+        action: BackendAction::Attach.into(),
     };
-    let refused = Box::pin(service.change_backend(&Admin::Local { user: None }, request)).await;
+    let refused = Box::pin(service.change_backend(&AdminCaller::local(None), request)).await;
     assert!(
         matches!(&refused, Err(Error::Refused(why)) if why.contains("holds backend memory-1")),
         "{refused:?}"

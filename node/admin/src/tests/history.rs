@@ -1,8 +1,8 @@
 //! The `History` service.
 
-use api_admin::port::{Admin, AdminCaller, AdminRole, CredentialKind};
 use api_admin::proto::history_server::History;
 use api_admin::proto::{RestorePlan, RestoreProgress};
+use api_admin::{AdminCaller, AdminRole, CredentialKind};
 use api_s3::documents::replication::ReplicationRules;
 use api_s3::documents::{acl_document, canned_acl};
 use api_s3::port::Versioning;
@@ -31,7 +31,7 @@ fn request<T: DeserializeOwned>(mut fields: Value) -> Request<T> {
         .entry("bucket")
         .or_insert(json!("bucket"));
     let mut request = Request::new(serde_json::from_value(fields).unwrap());
-    request.extensions_mut().insert(Admin::Local { user: None });
+    request.extensions_mut().insert(AdminCaller::local(None));
     request
 }
 

@@ -1,6 +1,6 @@
 //! Invariant violations are reported until they are dismissed.
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use node_storage::testing::{Fate, World, bytes};
 
 use super::admin_service;
@@ -22,13 +22,13 @@ async fn an_incident_is_told_until_it_is_dismissed() {
         known.iter().all(|incident| incident.kind == "LiveAttemptGivenUp"),
         "{known:?}"
     );
-    let told = |status: api_admin::port::ClusterStatus| {
+    let told = |status: api_admin::proto::ClusterStatus| {
         let mut problems = status.problems.into_iter();
         problems.any(|problem| problem.what.contains("invariant violations"))
     };
     assert!(told(admin_service.status().await));
 
-    let ann = Admin::Certified("ann".to_owned());
+    let ann = AdminCaller::without_role("ann".to_owned());
     let unknown = admin_service.dismiss_incident(&ann, "1.2.3".to_owned()).await;
     assert!(matches!(unknown, Err(Error::NotFound(_))), "{unknown:?}");
     for incident in known {

@@ -1,8 +1,8 @@
 //! The inventory of keys, and revoked admin names.
 
-use api_admin::port::{AdminCaller, AdminRole, CredentialKind};
 use api_admin::proto::RevokedAdmin;
 use api_admin::proto::inventory_server::Inventory;
+use api_admin::{AdminCaller, AdminRole, CredentialKind};
 use axum::Router;
 use axum::body::Body;
 use futures_util::stream;
@@ -18,7 +18,6 @@ async fn revoke_ann(admin: &Administrator) {
     let mut request = tonic::Request::new(RevokedAdmin::default());
     request.get_mut().name = "ann".into();
     request.extensions_mut().insert(AdminCaller::local(None));
-    request.extensions_mut().insert(AdminCaller::local(None).admin());
     admin.revoke_admin(request).await.unwrap();
 }
 

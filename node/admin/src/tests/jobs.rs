@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use api_admin::port::{Admin, ControlJob, Job, JobAction};
+use api_admin::AdminCaller;
+use api_admin::proto::{ControlJobRequest, Job, JobAction};
 use node_backend::fault::{Fault, When};
 use node_backend::{ErrorKind, Operation};
 use node_common::findings::Code;
@@ -16,12 +17,12 @@ use crate::base::error::Error;
 const HOUR: Duration = Duration::from_secs(3600);
 
 async fn control(world: &World, job: &str, action: JobAction) -> Result<(), Error> {
-    let request = ControlJob {
+    let request = ControlJobRequest {
         job: job.to_owned(),
-        action,
+        action: action.into(),
     };
     admin_service(world)
-        .control_job(&Admin::Certified("ann".to_owned()), request)
+        .control_job(&AdminCaller::without_role("ann".to_owned()), request)
         .await
 }
 

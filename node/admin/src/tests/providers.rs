@@ -1,6 +1,6 @@
 //! Probes, and what budgets mean for the failures that the cluster can survive.
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use node_storage::testing::{Options, World, bytes};
 
 use super::admin_service;
@@ -9,7 +9,7 @@ use crate::base::error::Error;
 #[tokio::test]
 async fn a_probe_reports_an_unknown_backend_as_missing() {
     let world = World::with(Options::two_copies()).await;
-    let admin = Admin::Local { user: None };
+    let admin = AdminCaller::local(None);
     let result = admin_service(&world).probe_backend(&admin, "typo").await;
     assert!(
         matches!(&result, Err(Error::NotFound(why)) if why.starts_with("there is no backend typo;")),

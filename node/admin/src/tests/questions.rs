@@ -1,19 +1,19 @@
 //! Read-only admin queries.
 
-use api_admin::port::{BackendState, ReplicaState, Role, StatObject};
+use api_admin::proto::{BackendState, ReplicaState, Role, StatObjectRequest};
 use node_storage::testing::{Options, World, bytes};
 
 use super::admin_service;
 use crate::base::error::Error;
 
-fn of(world: &World, key: &str) -> StatObject {
+fn of(world: &World, key: &str) -> StatObjectRequest {
     let (_, bucket) = raft_machine::queries::buckets_after(&world.metadata.local(), None, 1)
         .unwrap()
         .remove(0);
-    StatObject {
+    StatObjectRequest {
         bucket: bucket.name.to_string(),
         key: key.to_owned(),
-        ..StatObject::default()
+        ..StatObjectRequest::default()
     }
 }
 
@@ -36,7 +36,7 @@ async fn an_object_is_found_where_its_stat_says() {
         assert_eq!((blob.suite.as_str(), blob.key_version), ("aes-256-gcm", Some(1)));
         assert_eq!(blob.replicas.len(), 2);
         for replica in &blob.replicas {
-            assert_eq!(replica.state, ReplicaState::Present);
+            assert_eq!(replica.state(), ReplicaState::Present);
             let mut backends = world.backends.iter();
             let backend = backends.find(|backend| {
                 let row = raft_machine::queries::backend(&world.metadata.local(), backend.id).unwrap();
@@ -47,7 +47,7 @@ async fn an_object_is_found_where_its_stat_says() {
         }
     }
     // Only the blobs from this offset on.
-    let rest = StatObject {
+    let rest = StatObjectRequest {
         from: 10_000,
         ..of(&world, "a/key")
     };
@@ -68,7 +68,7 @@ async fn what_does_not_exist_is_told_apart_from_what_makes_no_sense() {
         .await
         .unwrap_err();
     assert!(matches!(missing, Error::NotFound(_)), "{missing:?}");
-    let elsewhere = StatObject {
+    let elsewhere = StatObjectRequest {
         bucket: "no-such-bucket".to_owned(),
         ..of(&world, "nothing")
     };
@@ -77,7 +77,7 @@ async fn what_does_not_exist_is_told_apart_from_what_makes_no_sense() {
         matches!(&missing, Error::NotFound(why) if why.contains("no-such-bucket")),
         "{missing:?}"
     );
-    let nonsense = StatObject {
+    let nonsense = StatObjectRequest {
         bucket: "/".to_owned(),
         ..of(&world, "nothing")
     };
@@ -104,7 +104,7 @@ async fn backends_are_listed_with_what_lies_there_and_who_can_use_them() {
         ("memory-1", "memory")
     );
     assert_eq!(
-        (backend.state, backend.replicas, backend.garbage),
+        (backend.state(), backend.replicas, backend.garbage),
         (BackendState::Active, 1, 0)
     );
     assert!(backend.stored_bytes > 1000);
@@ -122,7 +122,7 @@ async fn a_node_of_one_leads_and_is_well() {
     assert_eq!(status.leader.as_deref(), Some("node-1"));
     assert_eq!(status.problems, []);
     let [node] = status.nodes.try_into().unwrap();
-    assert_eq!((node.role, node.reachable), (Role::Leader, true));
+    assert_eq!((node.role(), node.reachable), (Role::Leader, true));
     assert_eq!(node.report.unwrap().version, env!("CARGO_PKG_VERSION"));
     drop(admin_service);
     world.finish().await;

@@ -1,6 +1,7 @@
 //! Showing and replacing the cluster settings.
 
-use api_admin::port::{AdminCaller, ApplyMode, ApplySettings};
+use api_admin::AdminCaller;
+use api_admin::proto::{ApplyMode, ApplySettingsRequest};
 use node_backend::identity::Identity;
 use node_backend::{BackendKey, KeyPrefix};
 use node_config::ClusterSettings;
@@ -30,11 +31,11 @@ async fn apply(
     new: &ClusterSettings,
     seen: u64,
     mode: ApplyMode,
-) -> Result<api_admin::port::SettingsApplied, Error> {
-    let request = ApplySettings {
+) -> Result<api_admin::proto::SettingsApplied, Error> {
+    let request = ApplySettingsRequest {
         yaml: String::from_utf8(new.document().to_vec()).unwrap(),
         seen,
-        mode,
+        mode: mode.into(),
         wait_ms: 0,
     };
     admin_service
@@ -115,10 +116,10 @@ async fn settings_that_would_do_harm_are_refused_and_change_nothing() {
             .unwrap_err();
         assert!(refused.to_string().contains(expected), "{refused:?}");
     }
-    let nonsense = ApplySettings {
+    let nonsense = ApplySettingsRequest {
         yaml: "backends: nonsense".to_owned(),
         seen: before.revision,
-        mode: ApplyMode::Replace,
+        mode: ApplyMode::Replace.into(),
         wait_ms: 0,
     };
     let invalid = admin_service

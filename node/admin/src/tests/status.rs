@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_admin::port::{ClusterStatus, Role, Vote};
+use api_admin::proto::{ClusterStatus, Role, Vote};
 use node_common::findings::Finding;
 use node_storage::node_report::{About, Drift, NodeReport};
 use node_storage::testing::{Options, World};
@@ -163,7 +163,7 @@ fn a_cluster_whose_nodes_are_all_heard_of_is_well() {
         (status.leader.as_deref(), status.answered_by.as_str()),
         (Some("n1"), "n2")
     );
-    let roles: Vec<_> = status.nodes.iter().map(|node| node.role).collect();
+    let roles: Vec<_> = status.nodes.iter().map(|node| node.role()).collect();
     assert_eq!(roles, [Role::Leader, Role::Follower, Role::Follower]);
     assert!(status.nodes.iter().all(|node| node.reachable));
 }
@@ -229,7 +229,7 @@ fn learners_and_those_who_leave_are_told_apart() {
     let nodes: Vec<_> = status
         .nodes
         .iter()
-        .map(|node| (node.role, node.vote, node.leaving))
+        .map(|node| (node.role(), node.vote(), node.leaving))
         .collect();
     assert_eq!(
         nodes,
@@ -254,7 +254,7 @@ fn promoting_nodes_are_shown_and_count_toward_quorum() {
     let roles: Vec<_> = growing(Some(Duration::ZERO))
         .nodes
         .iter()
-        .map(|node| node.role)
+        .map(|node| node.role())
         .collect();
     assert_eq!(roles, [Role::Leader, Role::Promoting, Role::Promoting]);
     assert_eq!(growing(None).leader, None);

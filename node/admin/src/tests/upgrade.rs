@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use node_common::findings::Code;
 use node_storage::node_report::About;
 use node_storage::testing::{Options, World, bytes};
@@ -67,7 +67,7 @@ async fn a_new_cluster_is_at_the_newest_level_and_has_nothing_to_raise() {
     let world = World::new().await;
     let admin_service = admin_service(&world);
     world.jobs.send_report().await;
-    let admin = Admin::Certified("ann".to_owned());
+    let admin = AdminCaller::without_role("ann".to_owned());
     let upgrade = admin_service.upgrade().await.unwrap();
     let newest = FeatureLevel::NEWEST.0;
     assert_eq!((upgrade.feature_level, upgrade.newest_level), (newest, newest));
@@ -102,7 +102,7 @@ async fn upgrade_warns_of_writes_that_it_would_refuse() {
     world.put("before", &bytes(2, 100_000)).await.unwrap();
 
     world.jobs.send_report().await;
-    let admin = Admin::Certified("ann".to_owned());
+    let admin = AdminCaller::without_role("ann".to_owned());
     service.finalize_upgrade(&admin).await.unwrap();
     assert!(shows(&world, Code::WritesRefused).await);
     world.put("after", &bytes(3, 100_000)).await.unwrap_err();
@@ -114,7 +114,7 @@ async fn upgrade_warns_of_writes_that_it_would_refuse() {
 async fn only_what_an_earlier_life_has_left_is_given_up() {
     let world = World::new().await;
     let admin_service = admin_service(&world);
-    let admin = Admin::Certified("ann".to_owned());
+    let admin = AdminCaller::without_role("ann".to_owned());
     assert_eq!(admin_service.quarantines().await.unwrap(), []);
     for incarnation in [0, 1, 2] {
         let refused = admin_service

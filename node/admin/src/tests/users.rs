@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use api_admin::proto::users_server::Users;
 use api_admin::proto::{
     BucketNames, CreateAccessKeyRequest, DeleteAccessKeyRequest, DeleteUserRequest, ListUsersRequest,
@@ -98,7 +98,7 @@ impl Fixture {
 
 pub(super) fn request<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request.extensions_mut().insert(Admin::Local { user: None });
+    request.extensions_mut().insert(AdminCaller::local(None));
     request
 }
 

@@ -1,6 +1,6 @@
 //! `holdfast admin buckets history`.
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::{
     HistoryPage, ListHistoryRequest, PurgeKeyRequest, PurgeReport, SetHistoryWindowRequest,
 };
@@ -74,7 +74,7 @@ pub(crate) struct PurgeArgs {
 }
 
 impl HistoryCommand {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let client = Client::new(node.channel());
         match self {
             Self::Show { bucket } => form.write(&list(client, bucket).await?, show),

@@ -5,7 +5,7 @@ mod export;
 use std::fs::File;
 use std::path::PathBuf;
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::ImportedUser;
 use api_admin::proto::accounts_client::AccountsClient;
 use clap::Args;
@@ -42,7 +42,7 @@ pub(crate) struct ImportUsersArgs {
 }
 
 impl ImportUsersArgs {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let export = File::open(&self.file)
             .map_err(|error| error.to_string())
             .and_then(Export::read);

@@ -5,7 +5,7 @@ mod show;
 
 use std::time::Duration;
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::replication_client::ReplicationClient;
 use api_admin::proto::{
     ListReplicationRequest, ReplicatedBucket, ReplicationComparison, ReplicationDetail, ReplicationRequest,
@@ -67,7 +67,7 @@ struct Operator {
 impl ReplicationCommand {
     pub(crate) async fn at(
         self,
-        node: &AdminClient,
+        node: &AdminConnection,
         timeout: Duration,
         form: OutputFormat,
     ) -> Result<(), AdminError> {

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::sign_on_client::SignOnClient;
 use api_admin::proto::{GetSignOnRequest, SignOnChange, SignOnIssuer};
 use clap::{Args, Subcommand};
@@ -106,7 +106,7 @@ fn read_secret(path: &Path) -> Result<String, AdminError> {
 }
 
 impl IssuersCommand {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = SignOnClient::new(node.channel());
         let (issuer, done) = match self {
             Self::List => {

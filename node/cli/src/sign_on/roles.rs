@@ -1,6 +1,6 @@
 //! `holdfast admin access roles`.
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::sign_on_client::SignOnClient;
 use api_admin::proto::{GetSignOnRequest, SignOnChange, SignOnRole};
 use clap::{Args, Subcommand};
@@ -119,7 +119,7 @@ impl RoleArgs {
 }
 
 impl RolesCommand {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = SignOnClient::new(node.channel());
         let (role, done) = match self {
             Self::List => {

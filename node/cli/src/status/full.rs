@@ -1,7 +1,6 @@
 //! The full status, for pipes and `--verbose`. Scripts read its lines.
 
-use api_admin::port::ClusterStatus;
-use api_admin::proto::{Assessment, Health, NodeLink};
+use api_admin::proto::{Assessment, ClusterStatus, Health, NodeLink};
 use node_common::findings::{Code, sentences};
 
 use super::{NO_PROBLEMS, survival};

@@ -5,10 +5,9 @@ mod short;
 
 use std::process::ExitCode;
 
-use api_admin::AdminClient;
-use api_admin::port::{ClusterStatus, Problem};
+use api_admin::AdminConnection;
 use api_admin::proto::cluster_client::ClusterClient;
-use api_admin::proto::{GetHealthRequest, Health, StatusFinding};
+use api_admin::proto::{ClusterStatus, GetHealthRequest, GetStatusRequest, Health, Problem, StatusFinding};
 use clap::Args;
 use node_common::findings::{Code, sentences};
 use serde::Serialize;
@@ -36,14 +35,22 @@ struct Report {
 
 /// `own_problem` concerns the caller's certificate, which only this side knows.
 pub(crate) async fn status(
-    node: &mut AdminClient,
+    node: &AdminConnection,
     own_problem: Option<String>,
     detail: Detail,
     form: OutputFormat,
 ) -> Result<ExitCode, AdminError> {
     let mut cluster = ClusterClient::new(node.channel());
-    let (status, health) = tokio::join!(node.status(), cluster.get_health(GetHealthRequest::default()));
-    let report = Report::new(status?, health.ok().map(tonic::Response::into_inner), own_problem);
+    let mut admin = node.admin();
+    let (status, health) = tokio::join!(
+        admin.get_status(GetStatusRequest {}),
+        cluster.get_health(GetHealthRequest::default())
+    );
+    let report = Report::new(
+        status?.into_inner(),
+        health.ok().map(tonic::Response::into_inner),
+        own_problem,
+    );
     if matches!(form, OutputFormat::Tables)
         && !detail.verbose
         && let Some(terminal) = Terminal::of_stdout()
@@ -116,8 +123,7 @@ fn survival(health: &Health) -> String {
 
 #[cfg(test)]
 mod tests {
-    use api_admin::port::NodeStatus;
-    use api_admin::proto::BackendSpace;
+    use api_admin::proto::{BackendSpace, NodeStatus};
 
     use super::*;
 

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_admin::port::{ClusterStatus, NodeStatus};
-use api_admin::proto::{Assessment, BackendSpace, Health};
+use api_admin::proto::{Assessment, BackendSpace, ClusterStatus, Health, NodeStatus};
 use console::{Color, style};
 use node_common::findings::Code;
 use node_common::findings::groups::{Line, Reported, by_cause};
@@ -106,7 +105,7 @@ fn nodes(status: &ClusterStatus, health: &Health, assessment: &Assessment) -> St
             found.code == Code::PeerUnreachable.name() && found.node.as_ref() == Some(&node.name)
         });
         let is_away = is_reported || (status.leader.is_some() && !node.reachable);
-        let state = if is_away { "unreachable" } else { role(node.role) };
+        let state = if is_away { "unreachable" } else { role(node.role()) };
         let report = node.report.as_ref();
         let disks: Vec<_> = health.spaces.iter().filter(|space| owns(node, space)).collect();
         let stored = disks

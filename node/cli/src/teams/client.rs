@@ -1,6 +1,6 @@
 //! Calls the `Teams` service, and prints entities of any kind.
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::teams_client::TeamsClient;
 use api_admin::proto::{Entity, EntityChange, EntityName, ListEntitiesRequest};
 use node_cluster::warnings;
@@ -15,7 +15,7 @@ pub(crate) struct Entities {
 }
 
 impl Entities {
-    pub(crate) fn new(node: &AdminClient, form: OutputFormat) -> Self {
+    pub(crate) fn new(node: &AdminConnection, form: OutputFormat) -> Self {
         let client = TeamsClient::new(node.channel());
         Self { client, form }
     }

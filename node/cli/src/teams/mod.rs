@@ -5,7 +5,7 @@ mod client;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::{EntityChange, EntityGrant};
 use clap::{Args, Subcommand};
 pub(crate) use client::{Entities, describe};
@@ -146,7 +146,7 @@ fn grants(places: Vec<String>, write: bool) -> impl Iterator<Item = EntityGrant>
 }
 
 impl TeamsCommand {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut entities = Entities::new(node, form);
         let change = match self {
             Self::Grant {

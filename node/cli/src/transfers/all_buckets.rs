@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal};
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::accounts_client::AccountsClient;
 use api_admin::proto::{CopiedBucket, CopyBucketRequest, ListRemoteBucketsRequest};
 use node_cluster::warnings;
@@ -29,7 +29,7 @@ struct Migration {
 }
 
 pub(crate) async fn migrate(
-    node: &AdminClient,
+    node: &AdminConnection,
     remote: &str,
     runs: &Runs,
     allow_public: bool,
@@ -85,7 +85,7 @@ pub(crate) async fn migrate(
     left_out::check(&omissions, runs.dry_run)
 }
 
-async fn list(node: &AdminClient, remote: &str) -> Result<Vec<String>, AdminError> {
+async fn list(node: &AdminConnection, remote: &str) -> Result<Vec<String>, AdminError> {
     let mut request = ListRemoteBucketsRequest::default();
     request.remote = remote.to_owned();
     let response = AccountsClient::new(node.channel())
@@ -100,7 +100,7 @@ async fn list(node: &AdminClient, remote: &str) -> Result<Vec<String>, AdminErro
     Ok(names)
 }
 
-async fn copy(node: &AdminClient, request: &CopyBucketRequest) -> Result<CopiedBucket, AdminError> {
+async fn copy(node: &AdminConnection, request: &CopyBucketRequest) -> Result<CopiedBucket, AdminError> {
     let mut client = AccountsClient::new(node.channel());
     match client.copy_bucket(request.clone()).await {
         Ok(response) => Ok(warnings::print(response)),

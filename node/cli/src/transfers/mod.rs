@@ -9,11 +9,10 @@ mod verify;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use api_admin::port::Error;
 use api_admin::proto::transfer_runs_client::TransferRunsClient;
 use api_admin::proto::transfers_client::TransfersClient;
 use api_admin::proto::{ListSkippedRequest, SkippedObject, TransferName, TransferOptions, TransferRequest};
-use api_admin::{AdminClient, CallError};
+use api_admin::{AdminConnection, CallError, Error};
 use clap::{Args, Subcommand};
 use node_config::parse_duration;
 pub(crate) use report::{Report, show};
@@ -198,7 +197,7 @@ pub(crate) struct Selection {
 
 impl Selection {
     /// At least one transfer.
-    async fn resolve(&self, node: &AdminClient) -> Result<Vec<Report>, CallError> {
+    async fn resolve(&self, node: &AdminConnection) -> Result<Vec<Report>, CallError> {
         let mut selected = list(node).await?;
         selected.retain(|Report { transfer, .. }| match &self.remote {
             Some(remote) => transfer.kind == "migrate" && transfer.store == *remote,
@@ -247,7 +246,7 @@ impl Inbound {
 }
 
 impl ImportArgs {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let Some(ImportCommand::Commit { bucket, yes }) = self.commit else {
             let mut request = self
                 .inbound
@@ -284,7 +283,7 @@ impl ImportArgs {
 }
 
 impl MigrateArgs {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut options = self.schedule.options();
         options.update = self.update || self.deletes || self.schedule.follow;
         options.deletes = self.deletes;
@@ -308,7 +307,7 @@ impl MigrateArgs {
 }
 
 impl ExportArgs {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let request = TransferRequest {
             kind: "export".to_owned(),
             bucket: self.bucket,
@@ -324,7 +323,7 @@ impl ExportArgs {
 }
 
 impl TransfersCommand {
-    pub(crate) async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = TransfersClient::new(node.channel());
         match self {
             TransfersCommand::List => form.write(&list(node).await?, |all| show(all)),
@@ -392,7 +391,7 @@ impl TransfersCommand {
     }
 }
 
-async fn cut_over(node: &AdminClient, selection: &Selection) -> Result<Vec<Report>, CallError> {
+async fn cut_over(node: &AdminConnection, selection: &Selection) -> Result<Vec<Report>, CallError> {
     let mut client = TransferRunsClient::new(node.channel());
     let mut reports = selection.resolve(node).await?;
     // A cancelled transfer stays in the result, and fails its check once the others have run.

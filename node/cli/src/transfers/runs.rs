@@ -1,13 +1,12 @@
 //! Starts transfers and waits for them. Without options, this also works with a node that lacks `TransferRuns`.
 
-use api_admin::port::Error;
 use api_admin::proto::transfer_runs_client::TransferRunsClient;
 use api_admin::proto::transfers_client::TransfersClient;
 use api_admin::proto::{
     EstimateRunRequest, EstimateTransferRequest, ListRunsRequest, ListTransfersRequest, RunRequest,
     TransferEstimate, TransferOptions, TransferRequest,
 };
-use api_admin::{AdminClient, CallError};
+use api_admin::{AdminConnection, CallError, Error};
 use node_common::human::printable;
 use tonic::{Code, Status};
 
@@ -26,7 +25,7 @@ pub(crate) struct Runs {
 }
 
 impl Runs {
-    pub(super) async fn run(&self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    pub(super) async fn run(&self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         if self.dry_run {
             return self.estimate(node, form).await;
         }
@@ -41,7 +40,7 @@ impl Runs {
     /// Migrates each bucket from its namesake at the remote. The flag tells whether the bucket can take versions.
     pub(crate) async fn migrate_buckets(
         &self,
-        node: &AdminClient,
+        node: &AdminConnection,
         remote: &str,
         buckets: &[(String, bool)],
     ) -> Result<Vec<Report>, AdminError> {
@@ -75,7 +74,7 @@ impl Runs {
         status.code() == Code::Unimplemented && self.options == TransferOptions::default()
     }
 
-    async fn start(&self, node: &AdminClient) -> Result<Report, CallError> {
+    async fn start(&self, node: &AdminConnection) -> Result<Report, CallError> {
         let response = TransferRunsClient::new(node.channel())
             .start_run(self.message())
             .await;
@@ -90,7 +89,7 @@ impl Runs {
         Ok(started.into())
     }
 
-    async fn estimate(&self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    async fn estimate(&self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut sum = self.estimate_page(node, String::new()).await?;
         while let Some(after) = sum.next.take() {
             let more = self.estimate_page(node, after).await?;
@@ -112,7 +111,11 @@ impl Runs {
         })
     }
 
-    async fn estimate_page(&self, node: &AdminClient, after: String) -> Result<TransferEstimate, CallError> {
+    async fn estimate_page(
+        &self,
+        node: &AdminConnection,
+        after: String,
+    ) -> Result<TransferEstimate, CallError> {
         let mut request = EstimateRunRequest::default();
         request.run = Some(self.message());
         request.after.clone_from(&after);
@@ -141,7 +144,7 @@ fn warn(warnings: &[String]) {
     }
 }
 
-pub(super) async fn list(node: &AdminClient) -> Result<Vec<Report>, CallError> {
+pub(super) async fn list(node: &AdminConnection) -> Result<Vec<Report>, CallError> {
     let response = TransferRunsClient::new(node.channel())
         .list_runs(ListRunsRequest::default())
         .await;
@@ -162,7 +165,7 @@ pub(super) async fn list(node: &AdminClient) -> Result<Vec<Report>, CallError> {
 }
 
 /// Shows the progress of a transfer until a run has ended.
-pub(super) async fn wait(node: &AdminClient, mut report: Report) -> Result<Report, CallError> {
+pub(super) async fn wait(node: &AdminConnection, mut report: Report) -> Result<Report, CallError> {
     let mut follower = Follower::eager();
     let name = report.name();
     while report.is_running() {
@@ -181,7 +184,10 @@ pub(super) async fn wait(node: &AdminClient, mut report: Report) -> Result<Repor
     Ok(report)
 }
 
-pub(super) async fn wait_for_all(node: &AdminClient, started: Vec<Report>) -> Result<Vec<Report>, CallError> {
+pub(super) async fn wait_for_all(
+    node: &AdminConnection,
+    started: Vec<Report>,
+) -> Result<Vec<Report>, CallError> {
     let mut ended = Vec::new();
     for report in started {
         ended.push(wait(node, report).await?);

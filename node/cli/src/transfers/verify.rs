@@ -1,10 +1,9 @@
 //! `holdfast admin transfers verify`.
 
-use api_admin::port::Error;
 use api_admin::proto::accounts_client::AccountsClient;
 use api_admin::proto::transfer_runs_client::TransferRunsClient;
 use api_admin::proto::{ListRemoteBucketsRequest, SkippedObject, TransferComparison, VerifyTransferRequest};
-use api_admin::{AdminClient, CallError};
+use api_admin::{AdminConnection, CallError, Error};
 use serde::Serialize;
 
 use super::report::Report;
@@ -111,7 +110,7 @@ impl Verification {
 }
 
 pub(super) async fn verify(
-    node: &AdminClient,
+    node: &AdminConnection,
     transfers: &[Report],
     remote: Option<&str>,
     reads_bytes: bool,
@@ -160,7 +159,7 @@ fn unmigrated(remote: &str, mut buckets: Vec<String>, transfers: &[Report]) -> V
 }
 
 async fn compare(
-    node: &AdminClient,
+    node: &AdminConnection,
     report: &Report,
     reads_bytes: bool,
     hidden: Option<&[String]>,
@@ -201,7 +200,7 @@ async fn compare(
 }
 
 async fn next_page(
-    node: &AdminClient,
+    node: &AdminConnection,
     request: &VerifyTransferRequest,
 ) -> Result<TransferComparison, CallError> {
     let mut client = TransferRunsClient::new(node.channel());

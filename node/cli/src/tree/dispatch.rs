@@ -3,10 +3,11 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use api_admin::AdminClient;
-use api_admin::port::StatObject;
+use api_admin::AdminConnection;
 use api_admin::proto::logging_client::LoggingClient;
-use api_admin::proto::{GetLogLevelRequest, LogLevel, VerifyObjectRequest};
+use api_admin::proto::{
+    GetGarbageRequest, GetLogLevelRequest, GetStatusRequest, LogLevel, StatObjectRequest, VerifyObjectRequest,
+};
 
 use super::{
     AccessCommand, AdminCommand, BackendsGroup, BackupsGroup, BucketsGroup, ClusterCommand, ObjectArgs,
@@ -35,18 +36,18 @@ pub(crate) async fn execute(transport: &Transport, arguments: AdminArgs) -> Resu
     let open = || transport.open();
     match command {
         AdminCommand::Status(detail) => {
-            return status::status(&mut open().await?, transport.expiry_warning(), detail, form).await;
+            return status::status(&open().await?, transport.expiry_warning(), detail, form).await;
         }
         AdminCommand::Cluster(command) => {
             command
                 .run(&arguments.options.node, transport, timeout, form)
                 .await?;
         }
-        AdminCommand::Backends(command) => command.at(&mut open().await?, timeout, form).await?,
+        AdminCommand::Backends(command) => command.at(&open().await?, timeout, form).await?,
         AdminCommand::Classes(command) => command.at(&open().await?, form).await?,
         AdminCommand::Buckets(BucketsGroup::Buckets(command)) => command.at(&open().await?, form).await?,
         AdminCommand::Buckets(BucketsGroup::Object(command)) => {
-            return command.at(&mut open().await?, form).await;
+            return command.at(&open().await?, form).await;
         }
         AdminCommand::Buckets(BucketsGroup::History(command)) => command.at(&open().await?, form).await?,
         AdminCommand::Buckets(BucketsGroup::Replication(command)) => {
@@ -55,13 +56,13 @@ pub(crate) async fn execute(transport: &Transport, arguments: AdminArgs) -> Resu
         AdminCommand::Undelete(arguments) => Box::pin(arguments.at(transport, form)).await?,
         AdminCommand::Snapshots(command) => Box::pin(command.at(transport, form)).await?,
         AdminCommand::Access(command) => return command.at(&open().await?, form).await,
-        AdminCommand::Keys(command) => command.at(&mut open().await?, form).await?,
+        AdminCommand::Keys(command) => command.at(&open().await?, form).await?,
         AdminCommand::Transfers {
             command: Some(command),
         } => command.at(&open().await?, form).await?,
         AdminCommand::Transfers { command: None } => TransfersCommand::List.at(&open().await?, form).await?,
-        AdminCommand::Jobs(arguments) => arguments.at(&mut open().await?, form).await?,
-        AdminCommand::Backups(command) => command.at(&mut open().await?, form).await?,
+        AdminCommand::Jobs(arguments) => arguments.at(&open().await?, form).await?,
+        AdminCommand::Backups(command) => command.at(&open().await?, form).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -76,8 +77,8 @@ impl ClusterCommand {
     ) -> Result<(), AdminError> {
         let open = || transport.open();
         match self {
-            Self::Nodes(command) => command.at(&mut open().await?, timeout, form).await?,
-            Self::Settings(SettingsCommand::Show) => settings::show(&mut open().await?, form).await?,
+            Self::Nodes(command) => command.at(&open().await?, timeout, form).await?,
+            Self::Settings(SettingsCommand::Show) => settings::show(&open().await?, form).await?,
             Self::Settings(SettingsCommand::Edit) => settings::edit(transport, timeout, form).await?,
             Self::Settings(SettingsCommand::Targets(command)) => {
                 Box::pin(command.at(&open().await?, form)).await?;
@@ -85,16 +86,16 @@ impl ClusterCommand {
             Self::Settings(SettingsCommand::Apply(apply)) => {
                 // Report errors in the file before connecting.
                 let apply = apply.read(timeout)?;
-                apply.at(&mut open().await?, form).await?;
+                apply.at(&open().await?, form).await?;
             }
             Self::Site(command) => Box::pin(command.at(&open().await?, timeout, form)).await?,
-            Self::Upgrade(arguments) => arguments.at(&mut open().await?, form).await?,
-            Self::Incidents(arguments) => arguments.at(&mut open().await?, form).await?,
+            Self::Upgrade(arguments) => arguments.at(&open().await?, form).await?,
+            Self::Incidents(arguments) => arguments.at(&open().await?, form).await?,
             Self::ConfirmTime(arguments) => arguments.at(&open().await?, form).await?,
             Self::Trace(arguments) => Box::pin(arguments.at(&open().await?, false, form)).await?,
             Self::Top(arguments) => Box::pin(arguments.at(&open().await?, true, form)).await?,
             Self::SupportBundle { file } => {
-                Box::pin(crate::support_bundle::write(&mut open().await?, &file, timeout)).await?;
+                Box::pin(crate::support_bundle::write(&open().await?, &file, timeout)).await?;
             }
             Self::LogLevel { level } => {
                 let mut client = LoggingClient::new(open().await?.channel());
@@ -115,7 +116,7 @@ impl ClusterCommand {
                 crate::inventory::revoke(&open().await?, name, yes, form).await?;
             }
             Self::SaveContext => {
-                open().await?.status().await?;
+                open().await?.admin().get_status(GetStatusRequest {}).await?;
                 options.save()?;
             }
         }
@@ -126,7 +127,7 @@ impl ClusterCommand {
 impl BackendsGroup {
     async fn at(
         self,
-        node: &mut AdminClient,
+        node: &AdminConnection,
         timeout: Duration,
         form: OutputFormat,
     ) -> Result<(), AdminError> {
@@ -137,7 +138,8 @@ impl BackendsGroup {
             Self::Storage(StorageCommand::Usage(arguments)) => arguments.at(node, form).await?,
             Self::Storage(StorageCommand::Rebalance(arguments)) => arguments.at(node, form).await?,
             Self::Storage(StorageCommand::Garbage) => {
-                form.write(&node.garbage().await?, jobs::show_garbage)?;
+                let garbage = node.admin().get_garbage(GetGarbageRequest {}).await?;
+                form.write(garbage.get_ref(), jobs::show_garbage)?;
             }
         }
         Ok(())
@@ -145,7 +147,7 @@ impl BackendsGroup {
 }
 
 impl ObjectCommand {
-    async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<ExitCode, AdminError> {
+    async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<ExitCode, AdminError> {
         match self {
             Self::Verify(ObjectArgs { bucket, key, version }) => {
                 let request = VerifyObjectRequest {
@@ -157,7 +159,7 @@ impl ObjectCommand {
                 placement::verify(node, request, form).await
             }
             Self::Stat(ObjectArgs { bucket, key, version }) => {
-                let request = StatObject {
+                let request = StatObjectRequest {
                     bucket,
                     key,
                     version,
@@ -172,7 +174,7 @@ impl ObjectCommand {
 }
 
 impl AccessCommand {
-    async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<ExitCode, AdminError> {
+    async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<ExitCode, AdminError> {
         match self {
             Self::Users(command) => Box::pin(command.at(node, form)).await?,
             Self::AccessKeys(command) => command.at(node, form).await?,
@@ -186,7 +188,7 @@ impl AccessCommand {
 }
 
 impl TransfersGroup {
-    async fn at(self, node: &AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         match self {
             Self::Start(StartCommand::Import(arguments)) => arguments.at(node, form).await?,
             Self::Start(StartCommand::Migrate(arguments)) => arguments.at(node, form).await?,
@@ -198,7 +200,7 @@ impl TransfersGroup {
 }
 
 impl BackupsGroup {
-    async fn at(self, node: &mut AdminClient, form: OutputFormat) -> Result<(), AdminError> {
+    async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         match self {
             Self::Create(arguments) => arguments.at(node).await?,
             Self::Recovery(RecoveryCommand::RecoveryKit(arguments)) => arguments.at(node).await?,

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use api_admin::port::AdminCaller;
+use api_admin::AdminCaller;
 use futures_util::StreamExt;
 
 use crate::admin_socket::{LocalSocket, connect};

@@ -1,7 +1,6 @@
 //! The owner and the quota of a bucket, which admins change.
 
-use api_admin::port::{ApplyMode, ApplySettings};
-use api_admin::proto::BucketOwner;
+use api_admin::proto::{ApplyMode, ApplySettingsRequest, BucketOwner};
 use api_s3::port::{BucketName, BucketSettings};
 use maud::{Markup, html};
 use node_admin::handlers::buckets::by_names;
@@ -121,10 +120,10 @@ pub(super) async fn save_quota(context: &ConsoleContext<'_>, bucket: &BucketName
     let new = current
         .edited(|settings| set_quota(settings, bucket.as_str(), limit, limits_only))
         .map_err(Problem::invalid)?;
-    let request = ApplySettings {
+    let request = ApplySettingsRequest {
         yaml: String::from_utf8_lossy(new.document()).into_owned(),
         seen,
-        mode: ApplyMode::Replace,
+        mode: ApplyMode::Replace.into(),
         wait_ms: WAIT_MS,
     };
     let applied = context.call::<calls::ApplySettings>(request).await?;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::port::{AdminCaller, AdminRole, CredentialKind};
+use api_admin::{AdminCaller, AdminRole, CredentialKind};
 use api_s3::port::{AuthType, Caller, Client, Connection, Credential, RequestContext, SecretKey, Session};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
@@ -235,7 +235,7 @@ impl Console {
         Ok((!has_ended).then_some(ConsoleContext { params, ..context }))
     }
 
-    /// See [`Lifecycle::admin_of`](node_server::lifecycle::Lifecycle::admin_of). Without a quorum, a key that was revoked
+    /// See [`Lifecycle::caller_of`](node_server::lifecycle::Lifecycle::caller_of). Without a quorum, a key that was revoked
     /// elsewhere can still read this node's status, so it is only a viewer then.
     pub async fn caller_of(&self, access_key: &str, secret: &str) -> Option<AdminCaller> {
         let (policy, most) = match self.state(false).await {

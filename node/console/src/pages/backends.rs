@@ -1,8 +1,8 @@
 //! Backends with their capacity, budgets and maintenance.
 
-use api_admin::port::{Backend, BackendState, Drain};
 use api_admin::proto::{
-    BackendUsage, BudgetUsage, GetBackendUsageRequest, GetRebalanceRequest, Health, Rebalance,
+    Backend, BackendState, BackendUsage, BudgetUsage, Drain, GetBackendUsageRequest, GetRebalanceRequest,
+    Health, ListBackendsRequest, ListDrainsRequest, Rebalance,
 };
 use maud::{Markup, html};
 use node_common::human::{bytes, day, span};
@@ -15,8 +15,14 @@ use crate::problem::Problem;
 use crate::{backend_forms, calls};
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
-    let backends = context.call::<calls::ListBackends>(()).await?;
-    let drains = context.call::<calls::ListDrains>(()).await?;
+    let backends = context
+        .call::<calls::ListBackends>(ListBackendsRequest {})
+        .await?
+        .backends;
+    let drains = context
+        .call::<calls::ListDrains>(ListDrainsRequest {})
+        .await?
+        .drains;
     let usage = context
         .call::<calls::GetBackendUsage>(GetBackendUsageRequest::default())
         .await?
@@ -30,7 +36,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let content = html! {
         (heading("Backends", html! { (bytes(stored)) " stored, replicas included" }, backend_forms::add_dialog(context)?))
         (super::status::section(&health))
-        @for backend in backends.iter().filter(|backend| backend.state != BackendState::Removed) {
+        @for backend in backends.iter().filter(|backend| backend.state() != BackendState::Removed) {
             section.card aria-label=(backend.name) {
                 (summary(context, backend, plan.cordoned.contains(&backend.name)))
                 @for drain in drains.iter().filter(|drain| drain.backend == backend.name) { (progress(drain)) }
@@ -52,7 +58,7 @@ fn summary(context: &ConsoleContext<'_>, backend: &Backend, is_cordoned: bool) -
         )
     };
     let used = backend.stored_bytes + backend.garbage_bytes;
-    let is_draining = backend.state == BackendState::Draining;
+    let is_draining = backend.state() == BackendState::Draining;
     let consequence = format!(
         "{} replicas ({}) move from {} to the other backends, which costs requests and egress. No object is lost.",
         count(backend.replicas),
@@ -64,7 +70,7 @@ fn summary(context: &ConsoleContext<'_>, backend: &Backend, is_cordoned: bool) -
             div {
                 h2 {
                     (backend.name) " " (badge("", &backend.kind)) " "
-                    (badge(if backend.state == BackendState::Active { "good" } else { "info" }, format!("{:?}", backend.state)))
+                    (badge(if backend.state() == BackendState::Active { "good" } else { "info" }, format!("{:?}", backend.state())))
                     @if is_cordoned { " " (badge("warn", "Cordoned")) }
                     @if !backend.unusable_from.is_empty() { " " (badge("bad", "Failing")) }
                 }

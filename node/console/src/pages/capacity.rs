@@ -1,7 +1,9 @@
 //! The Overview's table of backends: how full each is, when its budgets run out, and what the month costs.
 
-use api_admin::port::{Backend, BackendState};
-use api_admin::proto::{BackendSpace, BackendUsage, BudgetUsage, GetBackendUsageRequest, Health};
+use api_admin::proto::{
+    Backend, BackendSpace, BackendState, BackendUsage, BudgetUsage, GetBackendUsageRequest, Health,
+    ListBackendsRequest,
+};
 use maud::{Markup, html};
 use node_common::human::{bytes, day};
 
@@ -12,15 +14,15 @@ use crate::problem::Problem;
 
 pub(super) async fn section(context: &ConsoleContext<'_>, health: &Health) -> Result<Markup, Problem> {
     let (backends, usage) = tokio::join!(
-        context.call::<calls::ListBackends>(()),
+        context.call::<calls::ListBackends>(ListBackendsRequest {}),
         context.call::<calls::GetBackendUsage>(GetBackendUsageRequest::default())
     );
-    Ok(content(&backends?, &usage?.backends, &health.spaces))
+    Ok(content(&backends?.backends, &usage?.backends, &health.spaces))
 }
 
 fn content(backends: &[Backend], usages: &[BackendUsage], spaces: &[BackendSpace]) -> Markup {
     let rows = html! {
-        @for backend in backends.iter().filter(|backend| backend.state != BackendState::Removed) {
+        @for backend in backends.iter().filter(|backend| backend.state() != BackendState::Removed) {
             // A removed backend of the same name comes first.
             @let usage = usages.iter().rfind(|usage| usage.name == backend.name);
             tr {
@@ -41,7 +43,7 @@ fn content(backends: &[Backend], usages: &[BackendUsage], spaces: &[BackendSpace
 fn state(backend: &Backend) -> Markup {
     html! {
         @if !backend.unusable_from.is_empty() { (badge("bad", "Failing")) }
-        @else if backend.state != BackendState::Active { (badge("info", format!("{:?}", backend.state))) }
+        @else if backend.state() != BackendState::Active { (badge("info", format!("{:?}", backend.state()))) }
     }
 }
 
@@ -116,7 +118,7 @@ mod tests {
     fn backend(name: &str, state: BackendState) -> Backend {
         Backend {
             name: name.to_owned(),
-            state,
+            state: state.into(),
             stored_bytes: 20 << 20,
             quota_bytes: 40 << 20,
             ..Backend::default()

@@ -1,6 +1,6 @@
 //! Background jobs.
 
-use api_admin::port::{Job, JobAction};
+use api_admin::proto::{Job, JobAction, ListJobsRequest};
 use maud::{Markup, html};
 use node_admin::base::roles::Permission;
 use node_common::human::{bytes, moment};
@@ -11,7 +11,7 @@ use crate::html::{Page, action, badge, count, destructive, heading, prose, table
 use crate::problem::Problem;
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
-    let jobs = context.call::<calls::ListJobs>(()).await?;
+    let jobs = context.call::<calls::ListJobs>(ListJobsRequest {}).await?.jobs;
     let titles = ["Job", "State", ">Items", ">Size", ">Left", "Last pass", ""];
     let content = html! {
         (heading("Jobs", "The leader runs them. Counts start again at each election.", html! {}))

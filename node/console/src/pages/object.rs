@@ -1,7 +1,6 @@
 //! One object: its preview, metadata, versions and replicas.
 
-use api_admin::port::{ObjectStat, ReplicaState, StatObject};
-use api_admin::proto::StoredShard;
+use api_admin::proto::{ObjectStat, ReplicaState, StatObjectRequest, StoredShard};
 use api_s3::documents::{MAX_OBJECT_TAGS, Permission, mode_name};
 use api_s3::port::{Encryption, Error, ListObjects, ListVersions, ObjectDetails, VersionContent};
 use maud::{Markup, html};
@@ -93,7 +92,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         @if browser.has_lock || is_locked { (lock_card(&browser, key, shown_version, &attributes)) }
         @if browser.versioning.is_some() && browser.can(Action::List, key) { (card("Versions", versions(context, &browser, key).await?)) }
         @if context.may::<calls::StatObject>() {
-            @let request = StatObject { bucket: browser.bucket.to_string(), key: key.to_owned(), version: context.params.optional("version"), from: 0 };
+            @let request = StatObjectRequest { bucket: browser.bucket.to_string(), key: key.to_owned(), version: context.params.optional("version"), from: 0 };
             (card("Replicas", load_replicas(context, request).await?))
         }
     };
@@ -222,7 +221,7 @@ async fn versions(context: &ConsoleContext<'_>, browser: &Browser<'_>, key: &str
     })
 }
 
-async fn load_replicas(context: &ConsoleContext<'_>, request: StatObject) -> Result<Markup, Problem> {
+async fn load_replicas(context: &ConsoleContext<'_>, request: StatObjectRequest) -> Result<Markup, Problem> {
     let stat = context.call::<calls::StatObject>(request).await?;
     let blobs: Vec<_> = stat
         .blobs
@@ -247,7 +246,7 @@ fn replicas(stat: &ObjectStat, shards: &[StoredShard]) -> Markup {
                 @let shard = shard_of(shards, replica);
                 tr {
                     th scope="row" { (replica.backend) @if let Some(shard) = shard { " " small { "shard " (shard.index) " of " (shard.erasure) } } }
-                    td { (badge(if replica.state == ReplicaState::Present { "good" } else { "warn" }, format!("{:?}", replica.state))) }
+                    td { (badge(if replica.state() == ReplicaState::Present { "good" } else { "warn" }, format!("{:?}", replica.state()))) }
                     td.number { (bytes(blob.offset)) }
                     td.number { (bytes(shard.map_or(blob.stored, |shard| shard.stored_bytes))) }
                     td.wrap { code.name { (replica.physical_key) } }

@@ -1,7 +1,8 @@
 //! Whether the data is safe, the space, budgets and cost of the backends, then traffic and nodes.
 
-use api_admin::port::{ClusterStatus, NodeStatus, Role};
-use api_admin::proto::{Activity, ActivityInterval, GetActivityRequest, Health, RestorableSpan};
+use api_admin::proto::{
+    Activity, ActivityInterval, ClusterStatus, GetActivityRequest, Health, NodeStatus, RestorableSpan, Role,
+};
 use maud::{Markup, html};
 use node_common::human::{bytes, moment, span};
 use raft_machine::{Fault, ReadTables, history, queries};
@@ -86,7 +87,7 @@ fn content(status: &ClusterStatus, redundancy: &Health, parts: Parts) -> Markup 
         status
             .nodes
             .iter()
-            .filter(|node| matches!(node.role, Role::Leader | Role::Follower))
+            .filter(|node| matches!(node.role(), Role::Leader | Role::Follower))
     };
     let total = voters().count();
     let up = voters().filter(|node| node.reachable).count();
@@ -176,7 +177,7 @@ fn traffic(activity: &Activity) -> Markup {
 }
 
 fn row(node: &NodeStatus) -> Markup {
-    let role = match node.role {
+    let role = match node.role() {
         _ if !node.reachable => badge("bad", "Unreachable"),
         Role::Leader => badge("info", "Leader"),
         role => badge("", format!("{role:?}")),

@@ -1,5 +1,6 @@
 //! The cluster settings, and how the nodes' files differ from them.
 
+use api_admin::proto::{GetSettingsRequest, GetStatusRequest};
 use maud::html;
 use node_common::human::{moment, printable};
 
@@ -9,8 +10,8 @@ use crate::html::{Page, card, empty, heading, name, prose, table};
 use crate::problem::Problem;
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
-    let settings = context.call::<calls::GetSettings>(()).await?;
-    let status = Box::pin(context.call::<calls::GetStatus>(())).await?;
+    let settings = context.call::<calls::GetSettings>(GetSettingsRequest {}).await?;
+    let status = Box::pin(context.call::<calls::GetStatus>(GetStatusRequest {})).await?;
     let value = |value: &Option<String>| name(value.as_deref().unwrap_or("not set"));
     let rows = html! {
         @for node in &status.nodes { @if let Some(report) = &node.report {

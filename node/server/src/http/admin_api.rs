@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use api_admin::port::AdminCaller;
+use api_admin::AdminCaller;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -87,10 +87,7 @@ impl AdminApi {
             );
         };
         let (mut head, body) = request.into_parts();
-        head.extensions.insert(user.as_ref().map(AdminCaller::admin));
-        if let Some(caller) = user {
-            head.extensions.insert(caller);
-        }
+        head.extensions.insert(user);
         let Ok(Ok(body)) = timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY).collect()).await else {
             return json(
                 StatusCode::BAD_REQUEST,

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use api_admin::port::{AdminCaller, CredentialKind};
-use api_admin::{AdminStream, CallerStream};
+use api_admin::{AdminCaller, CallerStream, CredentialKind};
 use node_config::tls::credentials::Credentials;
 use node_config::tls::identity::{Identity, IdentityError};
 use raft::PeerStream;
@@ -115,26 +114,5 @@ impl CertPolicy for AdminPortPolicy {
         let name = Identity::of_admin(io.get_ref().1.peer_certificates())?;
         let caller = AdminCaller::new(&name, name.role(), CredentialKind::Certificate, None);
         Ok(CallerStream { caller, io })
-    }
-}
-
-/// Accepts admin certificates.
-#[derive(Debug)]
-pub struct AdminCertPolicy;
-
-impl CertPolicy for AdminCertPolicy {
-    type Stream = AdminStream<TlsStream<Accepted>>;
-
-    const PORT: &'static str = AdminPortPolicy::PORT;
-    const REFUSALS: &'static str = AdminPortPolicy::REFUSALS;
-
-    fn server(credentials: &Credentials) -> Arc<ServerConfig> {
-        AdminPortPolicy::server(credentials)
-    }
-
-    fn enter(io: TlsStream<Accepted>) -> Result<Self::Stream, IdentityError> {
-        let CallerStream { caller, io } = AdminPortPolicy::enter(io)?;
-        let admin = caller.admin();
-        Ok(AdminStream { admin, io })
     }
 }

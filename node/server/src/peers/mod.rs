@@ -30,8 +30,7 @@ mod tests;
 
 pub use accepted::Accepted;
 pub use admin::{AdminCredentials, AdminFiles};
-pub use cert_policy::AdminPortPolicy;
-pub use cert_policy::{AdminCertPolicy, CertPolicy, PeerCall, PeerCertPolicy, PeerPortPolicy};
+pub use cert_policy::{AdminPortPolicy, CertPolicy, PeerCall, PeerCertPolicy, PeerPortPolicy};
 pub use dial::{Dialer, dial_as_admin, is_listening};
 pub use expiry_watch::ExpiryWatch;
 pub use listener::{INVITED, ListenerLimits, PeerListener, ProvenListener};

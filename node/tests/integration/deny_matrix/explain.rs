@@ -1,6 +1,6 @@
 //! Compares `explain` with the response to each row's request, under a matching Deny and under others.
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::explain_client::ExplainClient;
 use api_admin::proto::{AccessDecision, ExplainAccessRequest};
 use api_s3::documents::{ConditionKey as Key, Permission};
@@ -65,7 +65,7 @@ fn describe(bucket: &Bucket<'_>, case: &Case, permission: Permission) -> Explain
     request
 }
 
-async fn explain(admin: &AdminClient, request: ExplainAccessRequest) -> Result<AccessDecision, String> {
+async fn explain(admin: &AdminConnection, request: ExplainAccessRequest) -> Result<AccessDecision, String> {
     let mut client = ExplainClient::new(admin.channel());
     let response = client.explain_access(request).await;
     let explanation = response.map_err(|status| status.to_string())?.into_inner();
@@ -85,7 +85,7 @@ fn names_the_deny(decision: &AccessDecision) -> bool {
         && decision.reason.contains("aws:UserAgent")
 }
 
-async fn compare(server: &Server, admin: &AdminClient, table: &Table, case: &Case) -> Result<(), String> {
+async fn compare(server: &Server, admin: &AdminConnection, table: &Table, case: &Case) -> Result<(), String> {
     let bucket = Bucket::create(server, case).await?;
     let mut known = cells::of(table, case);
     known.retain(|cell| KNOWN_KEYS.contains(&cell.key));

@@ -1,6 +1,6 @@
 //! Compares the listing of a bucket's access with the response to each row's request.
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use api_admin::proto::explain_client::ExplainClient;
 use api_admin::proto::{AccessEntry, ListAccessRequest};
 use api_s3::documents::Permission;
@@ -15,7 +15,7 @@ use super::{PARALLEL_CASES, cells};
 
 /// The entries that give the caller a permission.
 async fn listed(
-    admin: &AdminClient,
+    admin: &AdminConnection,
     bucket: &Bucket<'_>,
     case: &Case,
     permission: Permission,
@@ -31,7 +31,7 @@ async fn listed(
     entries
 }
 
-async fn compare(server: &Server, admin: &AdminClient, case: &Case) -> Result<(), String> {
+async fn compare(server: &Server, admin: &AdminConnection, case: &Case) -> Result<(), String> {
     let bucket = Bucket::create(server, case).await?;
     for permission in case.row.permissions() {
         bucket.set_policy(vec![cells::deny(&[permission.name()])]).await?;

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -211,10 +211,10 @@ impl Server {
     }
 
     /// Connects to the node's admin socket.
-    pub(super) async fn admin(&self) -> AdminClient {
+    pub(super) async fn admin(&self) -> AdminConnection {
         let socket = self.folder.path().join("metadata/admin.sock");
         let stream = UnixStream::connect(socket).await.unwrap();
-        AdminClient::over(stream).await.unwrap()
+        AdminConnection::over(stream).await.unwrap()
     }
 
     pub(super) async fn run_admin(&self, line: &str) -> Result<String, String> {

@@ -5,7 +5,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use api_admin::port::{AdminCaller, AdminRole, CredentialKind};
+use api_admin::{AdminCaller, AdminRole, CredentialKind};
 use axum::body::{Body, HttpBody};
 use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_admin::port::{AdminCaller, AdminRole, CredentialKind};
+use api_admin::{AdminCaller, AdminRole, CredentialKind};
 use node_common::audit;
 use node_storage::rows;
 use raft::View;

@@ -1,6 +1,7 @@
 //! The rules of every admin call. A call without a row is refused.
 
-use api_admin::port::{AdminRole, BackendAction, JobAction};
+use api_admin::AdminRole;
+use api_admin::proto::{BackendAction, JobAction};
 use node_storage::jobs::JobId;
 
 use super::permission::{KeyAccess, Permission};

@@ -1,6 +1,7 @@
 //! The table of calls, and the decisions that follow from it.
 
-use api_admin::port::{Admin, AdminCaller, AdminRole, CredentialKind, JobAction};
+use api_admin::proto::JobAction;
+use api_admin::{AdminCaller, AdminRole, CredentialKind};
 use axum::Router;
 use axum::body::Body;
 use http::header::CONTENT_TYPE;
@@ -91,8 +92,8 @@ async fn unlisted_call_is_refused() {
 async fn caller_without_a_role_is_refused() {
     let caller = AdminCaller::without_role("ann (admin)".to_owned());
     assert!(decisions(&caller).iter().all(Option::is_some));
-    let code = send(&catch_all(), caller.admin(), "/Any/GetStatus").await;
-    assert_eq!(code, Code::Unauthenticated);
+    let code = send(&catch_all(), caller.to_string(), "/Any/GetStatus").await;
+    assert_eq!(code, Code::Unauthenticated, "a name is no caller");
 }
 
 #[test]
@@ -101,7 +102,6 @@ fn access_keys_cannot_destroy_history() {
         of_key("ann", AdminRole::Admin, None),
         of_key("ann", AdminRole::Admin, Some(MillisUtc(1))),
         of_sign_on("ann", AdminRole::Admin, Some(MillisUtc(1))),
-        AdminCaller::from_released(Admin::with_role("ann with a key", AdminRole::Admin)),
     ];
     for (permission, refusal) in [
         (AdminCall::ConfirmTime.permission(), Some(Refusal::Key)),
@@ -155,7 +155,7 @@ fn markers_in_a_name_change_nothing() {
 #[test]
 fn audit_names_show_credential_and_role() {
     let key = of_key("ann", AdminRole::Viewer, None);
-    assert_eq!(key.admin(), Admin::with_role("ann with a key", AdminRole::Viewer));
+    assert_eq!(key.to_string(), "ann with a key (viewer)");
     let session = of_sign_on("ann", AdminRole::Admin, Some(MillisUtc(1000)));
     assert_eq!(
         session.to_string(),

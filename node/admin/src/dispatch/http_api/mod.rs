@@ -5,7 +5,7 @@ mod openapi;
 mod orchestrator;
 mod rpc;
 
-use api_admin::port::{AdminCaller, CredentialKind};
+use api_admin::{AdminCaller, CredentialKind};
 use axum::body::Body;
 use axum::extract::Path;
 use axum::middleware::map_request;

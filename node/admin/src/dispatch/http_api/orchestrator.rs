@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use api_admin::port::{
-    AdminGateway, BackendAction, BackendState, ChangeBackend, ControlJob, JobAction, StatObject,
-};
+use api_admin::proto::admin_server::Admin;
 use api_admin::proto::keys_server::Keys;
 use api_admin::proto::usage_server::Usage;
-use api_admin::proto::{CheckVaultRequest, GetBackendUsageRequest, GetConversionRequest, ListKeysRequest};
+use api_admin::proto::{
+    BackendAction, BackendState, ChangeBackendRequest, CheckVaultRequest, ControlJobRequest,
+    GetBackendUsageRequest, GetConversionRequest, JobAction, ListKeysRequest, StatObjectRequest,
+};
 use axum::Extension;
 use axum::extract::{Path, RawQuery};
 use axum::routing::{MethodRouter, delete, get, post, put};
@@ -77,10 +78,11 @@ async fn status(Extension(caller): Call) -> Reply {
         .into_inner()
         .backends;
     let backends = node
+        .service()?
         .backends()
         .await?
         .into_iter()
-        .filter(|backend| backend.state != BackendState::Removed);
+        .filter(|backend| backend.state() != BackendState::Removed);
     let backends = backends.map(|backend| {
         let budgets = || {
             usage
@@ -124,7 +126,7 @@ async fn locations(Extension(caller): Call, RawQuery(query): RawQuery) -> Reply 
     let (bucket, key) = path
         .split_once('/')
         .ok_or_else(|| Error::Invalid("expected ?key=BUCKET/KEY".to_owned()))?;
-    let mut request = StatObject {
+    let mut request = StatObjectRequest {
         bucket: bucket.to_owned(),
         key: key.to_owned(),
         version: None,
@@ -132,10 +134,8 @@ async fn locations(Extension(caller): Call, RawQuery(query): RawQuery) -> Reply 
     };
     let mut locations = Vec::new();
     loop {
-        let page = caller
-            .administrator
-            .stat_object_as(caller.admin.admin(), request.clone())
-            .await?;
+        let call = caller.request(request.clone());
+        let page = caller.administrator.stat_object(call).await?.into_inner();
         let blobs: Vec<_> = page.blobs.iter().map(|blob| blob.id.clone()).collect();
         let service = caller.administrator.service()?;
         let shards = service.shards(blobs).await?;
@@ -158,7 +158,7 @@ async fn locations(Extension(caller): Call, RawQuery(query): RawQuery) -> Reply 
 }
 
 async fn cleanup_queue(Extension(caller): Call) -> Reply {
-    let backends = caller.administrator.backends().await?;
+    let backends = caller.administrator.service()?.backends().await?;
     Ok(ok(
         json!({"depth": backends.iter().map(|backend| backend.garbage).sum::<u64>()}),
     ))
@@ -175,24 +175,22 @@ async fn flush_usage(Extension(caller): Call) -> Reply {
 }
 
 async fn run(Extension(caller): Call, job: JobId) -> Reply {
-    let request = ControlJob {
+    let request = ControlJobRequest {
         job: job.name().to_owned(),
-        action: JobAction::Run,
+        action: JobAction::Run.into(),
     };
-    caller.administrator.control_job_as(caller.admin, request).await?;
+    caller.administrator.control_job(caller.request(request)).await?;
     Ok(Json(StatusCode::ACCEPTED, json!({"status": "started"})))
 }
 
 async fn change(Extension(caller): Call, Path(backend): Path<String>, action: BackendAction) -> Reply {
+    let request = ChangeBackendRequest {
+        backend: backend.clone(),
+        action: action.into(),
+    };
     caller
         .administrator
-        .change_backend_as(
-            caller.admin,
-            ChangeBackend {
-                backend: backend.clone(),
-                action,
-            },
-        )
+        .change_backend(caller.request(request))
         .await?;
     let (code, status) = match action {
         BackendAction::Drain => (StatusCode::ACCEPTED, "drain started"),
@@ -213,10 +211,10 @@ async fn remove(call: Call, Path(name): Path<String>, RawQuery(query): RawQuery)
     if !token.is_empty() {
         return Err(Error::Invalid("wrong `confirm`; omit it to get the confirm_token".to_owned()).into());
     }
-    let backends = call.administrator.backends().await?;
+    let backends = call.administrator.service()?.backends().await?;
     let backend = backends
         .iter()
-        .find(|backend| backend.name == name && backend.state != BackendState::Removed)
+        .find(|backend| backend.name == name && backend.state() != BackendState::Removed)
         .ok_or_else(|| Error::NotFound("there is no such backend".to_owned()))?;
     Ok(ok(json!({
         "status": "confirmation required",
@@ -230,6 +228,7 @@ async fn remove(call: Call, Path(name): Path<String>, RawQuery(query): RawQuery)
 async fn drain(Extension(caller): Call, Path(name): Path<String>) -> Reply {
     if caller
         .administrator
+        .service()?
         .backends()
         .await?
         .iter()
@@ -239,6 +238,7 @@ async fn drain(Extension(caller): Call, Path(name): Path<String>) -> Reply {
     }
     let drain = caller
         .administrator
+        .service()?
         .drains()
         .await?
         .into_iter()

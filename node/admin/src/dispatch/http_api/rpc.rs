@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use api_admin::port::AdminCaller;
+use api_admin::AdminCaller;
 use bytes::{BufMut, Bytes};
 use http::Request;
 use http::header::CONTENT_TYPE;
@@ -55,6 +55,13 @@ pub(super) struct Caller {
 }
 
 impl Caller {
+    /// A request of this caller, for a direct call of a service.
+    pub(super) fn request<T>(&self, message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        request.extensions_mut().insert(self.admin.clone());
+        request
+    }
+
     pub(super) async fn call(&self, service: &str, method: &str, request: Value) -> Result<Value, Status> {
         let found = methods()?
             .into_iter()

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_admin::port::AdminCaller;
+use api_admin::AdminCaller;
 use api_admin::proto::teams_server::Teams;
 use api_admin::proto::{Entity, EntityName};
 use raft_machine::queries;

@@ -8,7 +8,7 @@ mod shapes;
 
 use std::collections::BTreeMap;
 
-use api_admin::port::{AdminCaller, AdminRole};
+use api_admin::{AdminCaller, AdminRole};
 use api_s3::port::Caller;
 use api_s3::s3::sts::{IamError, IamService};
 use futures_util::future::BoxFuture;

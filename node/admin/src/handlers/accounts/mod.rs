@@ -8,7 +8,7 @@ mod restrictions;
 pub(crate) mod rights;
 pub(crate) mod source;
 
-use api_admin::authenticated_admin;
+use api_admin::authenticated_caller;
 use api_admin::proto::accounts_server::Accounts;
 use api_admin::proto::{
     CopiedBucket, CopyBucketRequest, ImportUserRequest, ImportedUser, ListRemoteBucketsRequest, RemoteBuckets,
@@ -37,7 +37,7 @@ impl Accounts for Administrator {
         &self,
         request: Request<CopyBucketRequest>,
     ) -> Result<Response<CopiedBucket>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let request = request.into_inner();
         let remedy = "migrate it under another name with --bucket and --source-bucket";
@@ -63,7 +63,7 @@ impl Accounts for Administrator {
         &self,
         request: Request<ImportUserRequest>,
     ) -> Result<Response<ImportedUser>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let request = request.into_inner();
         let user = Box::pin(service.import_user(&request)).await?;

@@ -7,10 +7,9 @@ mod selection;
 
 use std::time::Duration;
 
-use api_admin::authenticated_admin;
-use api_admin::port::{Admin, ApplyMode};
 use api_admin::proto::backends_server::Backends;
-use api_admin::proto::{BackendEdit, BackendSelection, EditedBackend, SelectedBackends};
+use api_admin::proto::{ApplyMode, BackendEdit, BackendSelection, EditedBackend, SelectedBackends};
+use api_admin::{AdminCaller, authenticated_caller};
 use node_cluster::attachment::open::enter_backend;
 use node_cluster::attachment::standalone_disk::check_disk;
 use node_cluster::warnings;
@@ -50,7 +49,7 @@ impl Backends for Administrator {
         &self,
         request: Request<BackendSelection>,
     ) -> Result<Response<SelectedBackends>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let selected = Box::pin(service.use_backends(&admin, request.get_ref())).await?;
         Ok(Response::new(selected))
@@ -62,7 +61,7 @@ async fn edit(
     request: Request<BackendEdit>,
     kind: EditKind,
 ) -> Result<Response<EditedBackend>, Status> {
-    let admin = authenticated_admin(&request)?;
+    let admin = authenticated_caller(&request)?;
     let seen = Seen::of(&request);
     let service = administrator.service()?;
     let edited = Box::pin(service.edit_backend(&admin, seen, request.get_ref(), kind)).await?;
@@ -81,7 +80,7 @@ fn listed<'a>(settings: &'a ClusterSettings, name: &BackendName) -> Result<&'a B
 impl AdminService {
     async fn edit_backend(
         &self,
-        admin: &Admin,
+        admin: &AdminCaller,
         seen: Seen,
         edit: &BackendEdit,
         kind: EditKind,

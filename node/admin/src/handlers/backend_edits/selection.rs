@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use api_admin::port::{Admin, ApplyMode};
-use api_admin::proto::{BackendPreview, BackendSelection, SelectedBackends};
+use api_admin::AdminCaller;
+use api_admin::proto::{ApplyMode, BackendPreview, BackendSelection, SelectedBackends};
 use node_cluster::settings::is_disk;
 use node_cluster::warnings;
 use node_common::audit;
@@ -28,7 +28,7 @@ const UNMANAGED: &str = "this node keeps the cluster settings in its config file
 impl AdminService {
     pub(super) async fn use_backends(
         &self,
-        admin: &Admin,
+        admin: &AdminCaller,
         selection: &BackendSelection,
     ) -> Result<SelectedBackends, Error> {
         let (present, _) = self.present().await?;

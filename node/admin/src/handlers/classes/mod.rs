@@ -8,7 +8,7 @@ mod transitions;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::authenticated_admin;
+use api_admin::authenticated_caller;
 use api_admin::proto::classes_server::Classes;
 use api_admin::proto::{
     ClassChange, ClassList, ListClassesRequest, ListShardsRequest, MovePreview, PreviewTransitionsRequest,
@@ -30,7 +30,7 @@ impl Classes for Administrator {
     }
 
     async fn change_class(&self, request: Request<ClassChange>) -> Result<Response<MovePreview>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let change = request.into_inner();
         let mut plan = Box::pin(service.plan_class(&change)).await?;

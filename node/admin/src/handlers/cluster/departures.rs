@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use api_admin::port::{Admin, BackendAction, ChangeBackend};
-use api_admin::proto::{RetireMachineRequest, Retirement};
+use api_admin::AdminCaller;
+use api_admin::proto::{BackendAction, ChangeBackendRequest, RetireMachineRequest, Retirement};
 use node_cluster::enrollment::disks;
 use node_common::findings::Code;
 use node_config::{BackendSettings, RoutingStrategy};
@@ -129,7 +129,7 @@ impl AdminService {
 
     pub(super) async fn retire(
         &self,
-        admin: &Admin,
+        admin: &AdminCaller,
         request: &RetireMachineRequest,
     ) -> Result<Retirement, Error> {
         let name = NodeName::new(request.node.as_str()).map_err(|error| Error::Invalid(error.to_string()))?;
@@ -185,7 +185,7 @@ impl AdminService {
 
     pub(super) async fn retire_disk(
         &self,
-        admin: &Admin,
+        admin: &AdminCaller,
         row: &BackendRecord,
         skips_cleanup: bool,
     ) -> Result<(), Error> {
@@ -197,9 +197,9 @@ impl AdminService {
         };
         self.change_backend(
             admin,
-            ChangeBackend {
+            ChangeBackendRequest {
                 backend: row.name.to_string(),
-                action,
+                action: action.into(),
             },
         )
         .await

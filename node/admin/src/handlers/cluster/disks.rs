@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api_admin::authenticated_admin;
-use api_admin::port::Admin;
 use api_admin::proto::disks_server::Disks;
 use api_admin::proto::{AddDiskRequest, AddedDisk, RemoveDiskRequest, Retirement};
+use api_admin::{AdminCaller, authenticated_caller};
 use node_cluster::enrollment::check_path;
 use node_cluster::enrollment::disks::{DiskPlan, forget};
 use node_common::audit;
@@ -28,14 +27,14 @@ const IDENTITY_LIMIT: Duration = Duration::from_secs(5);
 #[tonic::async_trait]
 impl Disks for Administrator {
     async fn add_disk(&self, request: Request<AddDiskRequest>) -> Result<Response<AddedDisk>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         Ok(Response::new(
             Box::pin(self.service()?.add_disk(&admin, request.into_inner())).await?,
         ))
     }
 
     async fn remove_disk(&self, request: Request<RemoveDiskRequest>) -> Result<Response<Retirement>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         Ok(Response::new(
             Box::pin(self.service()?.remove_disk(&admin, request.get_ref())).await?,
         ))
@@ -103,7 +102,7 @@ impl AdminService {
         }
     }
 
-    async fn add_disk(&self, admin: &Admin, request: AddDiskRequest) -> Result<AddedDisk, Error> {
+    async fn add_disk(&self, admin: &AdminCaller, request: AddDiskRequest) -> Result<AddedDisk, Error> {
         self.check_managed()?;
         let (present, _) = self.present().await?;
         let settings = self.agreement.open(&present).map_err(refused)?;
@@ -194,7 +193,11 @@ impl AdminService {
         Ok(added)
     }
 
-    async fn remove_disk(&self, admin: &Admin, request: &RemoveDiskRequest) -> Result<Retirement, Error> {
+    async fn remove_disk(
+        &self,
+        admin: &AdminCaller,
+        request: &RemoveDiskRequest,
+    ) -> Result<Retirement, Error> {
         self.check_managed()?;
         self.present().await?;
         let settings = self.current_settings()?;

@@ -7,9 +7,8 @@
 use std::fs::read_to_string;
 use std::time::Duration;
 
-use api_admin::port as admin;
-use api_admin::port::{Admin, BackendAction, ChangeBackend};
-use api_admin::proto::{Invitation, InviteMachineRequest};
+use api_admin::proto::{BackendAction, ChangeBackendRequest, Invitation, InviteMachineRequest};
+use api_admin::{AdminCaller, port as admin};
 use futures_util::{StreamExt, stream};
 use node_cluster::enrollment::channel::{Acceptor, MAX_HANDSHAKES, Secret, TIMEOUT, Token, receive, send};
 use node_cluster::enrollment::disks::DiskPlan;
@@ -58,7 +57,7 @@ impl Administrator {
 impl AdminService {
     pub(super) async fn invite(
         &self,
-        admin: &Admin,
+        admin: &AdminCaller,
         request: InviteMachineRequest,
     ) -> Result<Invitation, Error> {
         if !(1000..=WEEK_MS).contains(&request.lifetime_ms) {
@@ -171,7 +170,7 @@ impl AdminService {
         let replaces = vacancy?.replaces.map(NodeName::new).transpose()?;
 
         let member: Member = timeout(INSPECTION, receive(&mut stream)).await??;
-        let admin = Admin::Certified(format!("invitation {} from {from}", row.id));
+        let admin = AdminCaller::without_role(format!("invitation {} from {from}", row.id));
         let admitted = Box::pin(self.admit(&admin, &row, replaces.as_ref(), &member)).await;
         timeout(
             TIMEOUT,
@@ -209,7 +208,7 @@ impl AdminService {
     /// Everything is checked before the invitation is used up.
     async fn admit(
         &self,
-        admin: &Admin,
+        admin: &AdminCaller,
         row: &JoinToken,
         replaces: Option<&NodeName>,
         member: &Member,
@@ -240,9 +239,9 @@ impl AdminService {
             .map_err(refused)?;
         for (disk, _) in &plan.kept {
             if settings.replaced.keys().any(|replaced| replaced.as_str() == disk) {
-                let cancel = ChangeBackend {
+                let cancel = ChangeBackendRequest {
                     backend: disk.clone(),
-                    action: BackendAction::Cancel,
+                    action: BackendAction::Cancel.into(),
                 };
                 // Its drain may not have begun. If it goes on, the data only moves to the other disks.
                 let _ = self.change_backend(admin, cancel).await;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use api_admin::proto::{RecoveryKit, RecoveryKitReceipt};
 use node_cluster::enrollment::bundle::{Bundle, CA_CERTIFICATE, CA_KEY, REVOKED};
 use node_cluster::replacement::Held;
@@ -49,7 +49,7 @@ struct Pending {
 }
 
 impl AdminService {
-    pub(super) async fn recovery_kit(&self, admin: &Admin) -> Result<RecoveryKit, Error> {
+    pub(super) async fn recovery_kit(&self, admin: &AdminCaller) -> Result<RecoveryKit, Error> {
         self.query(|tables| require(tables, Feature::JobControl)).await?;
         let pending = self.pending_keys().await.map_err(failed)?;
         // First, so that a change in between leaves the kit marked as out of date.

@@ -6,13 +6,12 @@ mod gateways;
 mod invitations;
 pub(crate) mod kit;
 
-use api_admin::port::{AdminCaller, CredentialKind};
 use api_admin::proto::cluster_server::Cluster;
 use api_admin::proto::{
     AdminCertificate, GetHealthRequest, GetRecoveryKitRequest, Health, Invitation, InviteMachineRequest,
     RecoveryKit, RecoveryKitReceipt, RetireMachineRequest, Retirement, VersionLocks,
 };
-use api_admin::{authenticated_admin, authenticated_caller};
+use api_admin::{AdminCaller, CredentialKind, authenticated_caller};
 use node_common::audit;
 use node_config::ClusterConfig;
 use node_server::lifecycle::{AssembleError, chain};
@@ -53,7 +52,7 @@ impl Cluster for Administrator {
         &self,
         request: Request<InviteMachineRequest>,
     ) -> Result<Response<Invitation>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         Ok(Response::new(
             self.service()?.invite(&admin, request.into_inner()).await?,
         ))
@@ -63,7 +62,7 @@ impl Cluster for Administrator {
         &self,
         request: Request<RetireMachineRequest>,
     ) -> Result<Response<Retirement>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         Ok(Response::new(
             self.service()?.retire(&admin, request.get_ref()).await?,
         ))
@@ -73,7 +72,7 @@ impl Cluster for Administrator {
         &self,
         request: Request<GetRecoveryKitRequest>,
     ) -> Result<Response<RecoveryKit>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         Ok(Response::new(self.service()?.recovery_kit(&admin).await?))
     }
 

@@ -1,6 +1,6 @@
 //! Copies a snapshot into a new bucket with the gateway's S3 operations.
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use api_admin::proto::{CopySnapshotRequest, RestoreProgress};
 use api_s3::port::{
     self as s3, ByteRange, Caller, CompleteUpload, CompletedPart, CopyObject, CopyPart, CopySource,
@@ -32,7 +32,7 @@ const IF_MISSING: WriteConditions = WriteConditions {
 
 pub(super) async fn page(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     request: CopySnapshotRequest,
 ) -> Result<RestoreProgress, Error> {
     let name: SnapshotName = parse(&request.name)?;

@@ -14,7 +14,7 @@ pub(crate) mod shared;
 mod snapshots;
 mod windows;
 
-use api_admin::authenticated_admin;
+use api_admin::authenticated_caller;
 use api_admin::proto::history_server::History;
 use api_admin::proto::{
     BucketSnapshot, CopySnapshotRequest, CreateSnapshotRequest, DeleteSnapshotRequest, HistoryPage,
@@ -40,13 +40,13 @@ impl History for Administrator {
         &self,
         request: Request<SetHistoryWindowRequest>,
     ) -> Result<Response<WindowChange>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let response = windows::set(self.service()?, &admin, request.into_inner()).await?;
         Ok(Response::new(response))
     }
 
     async fn purge_key(&self, request: Request<PurgeKeyRequest>) -> Result<Response<PurgeReport>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let response = purge::purge(self.service()?, &admin, request.into_inner()).await?;
         Ok(Response::new(response))
     }
@@ -57,7 +57,7 @@ impl History for Administrator {
     }
 
     async fn restore_bucket(&self, request: Request<RestorePlan>) -> Result<Response<RestorePlan>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let response = restore::bucket(self.service()?, &admin, request.into_inner()).await?;
         Ok(Response::new(response))
     }
@@ -66,7 +66,7 @@ impl History for Administrator {
         &self,
         request: Request<RestoreObjectsRequest>,
     ) -> Result<Response<RestoreProgress>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let response = restore::objects(self.service()?, &admin, request.into_inner()).await?;
         Ok(Response::new(response))
     }
@@ -83,7 +83,7 @@ impl History for Administrator {
         &self,
         request: Request<CreateSnapshotRequest>,
     ) -> Result<Response<BucketSnapshot>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let response = snapshots::create(self.service()?, &admin, request.into_inner()).await?;
         Ok(Response::new(response))
     }
@@ -92,7 +92,7 @@ impl History for Administrator {
         &self,
         request: Request<DeleteSnapshotRequest>,
     ) -> Result<Response<BucketSnapshot>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let response = snapshots::delete(self.service()?, &admin, request.into_inner()).await?;
         Ok(Response::new(response))
     }
@@ -101,7 +101,7 @@ impl History for Administrator {
         &self,
         request: Request<SetSnapshotScheduleRequest>,
     ) -> Result<Response<ScheduleChange>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let response = snapshots::schedule(self.service()?, &admin, request.into_inner()).await?;
         Ok(Response::new(response))
     }
@@ -118,7 +118,7 @@ impl History for Administrator {
         &self,
         request: Request<CopySnapshotRequest>,
     ) -> Result<Response<RestoreProgress>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let response = copy::page(self.service()?, &admin, request.into_inner()).await?;
         Ok(Response::new(response))
     }

@@ -1,6 +1,6 @@
 //! Erases a key from a bucket, its history and its snapshots.
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use api_admin::proto::{PurgeKeyRequest, PurgeReport};
 use bytes::Bytes;
 use node_common::audit;
@@ -25,7 +25,7 @@ type Targets = Vec<(BucketId, Vec<VersionId>)>;
 
 pub(super) async fn purge(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     request: PurgeKeyRequest,
 ) -> Result<PurgeReport, Error> {
     let key: ObjectKey = parse(&request.key)?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use api_admin::proto::{HistoryTime, RestoreObjectsRequest, RestorePlan, RestoreProgress};
 use node_common::audit;
 use node_storage::objects::Gateway;
@@ -24,7 +24,7 @@ const CLOCK_ATTEMPTS: usize = 10;
 
 pub(super) async fn bucket(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     mut plan: RestorePlan,
 ) -> Result<RestorePlan, Error> {
     let name: BucketName = parse(&plan.bucket)?;
@@ -59,7 +59,7 @@ pub(super) async fn bucket(
 
 pub(super) async fn objects(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     request: RestoreObjectsRequest,
 ) -> Result<RestoreProgress, Error> {
     let after = request.after.as_deref().map(parse::<ObjectKey>).transpose()?;

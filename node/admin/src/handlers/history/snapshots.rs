@@ -1,6 +1,6 @@
 //! Creates, deletes and schedules snapshots.
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use api_admin::proto::{
     BucketSnapshot, CreateSnapshotRequest, DeleteSnapshotRequest, ScheduleChange, SetSnapshotScheduleRequest,
     SnapshotSchedule,
@@ -57,7 +57,7 @@ pub(super) fn describe_schedule(schedule: Schedule) -> SnapshotSchedule {
 
 pub(super) async fn create(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     request: CreateSnapshotRequest,
 ) -> Result<BucketSnapshot, Error> {
     let now = service.metadata.agreed_now();
@@ -130,7 +130,7 @@ fn check_new(
 
 pub(super) async fn delete(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     request: DeleteSnapshotRequest,
 ) -> Result<BucketSnapshot, Error> {
     let dry_run = request.dry_run;
@@ -155,7 +155,7 @@ pub(super) async fn delete(
 
 pub(super) async fn schedule(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     request: SetSnapshotScheduleRequest,
 ) -> Result<ScheduleChange, Error> {
     let name = request.bucket.clone();

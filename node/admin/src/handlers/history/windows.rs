@@ -1,6 +1,6 @@
 //! Lists histories and sets windows.
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use api_admin::proto::{
     BucketHistory, HistoryPage, ListHistoryRequest, SetHistoryWindowRequest, WindowChange,
 };
@@ -71,7 +71,7 @@ fn describe(tables: &View, bucket: &UsableBucket, now: MillisUtc) -> Result<Buck
 
 pub(super) async fn set(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     request: SetHistoryWindowRequest,
 ) -> Result<WindowChange, Error> {
     let is_protected = request.is_protected;

@@ -5,7 +5,7 @@ mod report;
 
 use std::time::Duration;
 
-use api_admin::authenticated_admin;
+use api_admin::authenticated_caller;
 use api_admin::proto::named_keys_server::NamedKeys;
 use api_admin::proto::{
     CreateNamedKeyRequest, DestroyNamedKeyRequest, GrantNamedKeyRequest, ListNamedKeysRequest, NamedKey,
@@ -64,7 +64,7 @@ impl NamedKeys for Administrator {
     }
 
     async fn create_named_key(&self, request: Request<CreateNamedKeyRequest>) -> Changed {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let request = request.into_inner();
         let name = prepare(service, &request.name).await?;
@@ -79,7 +79,7 @@ impl NamedKeys for Administrator {
     }
 
     async fn grant_named_key(&self, request: Request<GrantNamedKeyRequest>) -> Changed {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let request = request.into_inner();
         let name = prepare(service, &request.name).await?;
@@ -92,7 +92,7 @@ impl NamedKeys for Administrator {
     }
 
     async fn rotate_named_key(&self, request: Request<NamedKeyRequest>) -> Changed {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let name = prepare(service, &request.get_ref().name).await?;
         service.keys.rotate_named(&name).await.map_err(failed)?;
@@ -101,7 +101,7 @@ impl NamedKeys for Administrator {
     }
 
     async fn disable_named_key(&self, request: Request<NamedKeyRequest>) -> Changed {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let name = prepare(service, &request.get_ref().name).await?;
         service.keys.enable_named(&name, false).await.map_err(failed)?;
@@ -110,7 +110,7 @@ impl NamedKeys for Administrator {
     }
 
     async fn enable_named_key(&self, request: Request<NamedKeyRequest>) -> Changed {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let name = prepare(service, &request.get_ref().name).await?;
         service.keys.enable_named(&name, true).await.map_err(failed)?;
@@ -119,7 +119,7 @@ impl NamedKeys for Administrator {
     }
 
     async fn cancel_key_destruction(&self, request: Request<NamedKeyRequest>) -> Changed {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let name = prepare(service, &request.get_ref().name).await?;
         service.keys.cancel_destruction(&name).await.map_err(failed)?;
@@ -128,7 +128,7 @@ impl NamedKeys for Administrator {
     }
 
     async fn destroy_named_key(&self, request: Request<DestroyNamedKeyRequest>) -> Changed {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let request = request.into_inner();
         let name = prepare(service, &request.name).await?;

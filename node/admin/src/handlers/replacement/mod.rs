@@ -4,10 +4,9 @@ mod exposed;
 mod phases;
 mod plan;
 
-use api_admin::port::CredentialKind;
 use api_admin::proto::replacements_server::Replacements;
 use api_admin::proto::{DroppedMasterKey, GetKeyReplacementRequest, KeyReplacement, ReplaceKeysRequest};
-use api_admin::{authenticated_admin, authenticated_caller};
+use api_admin::{CredentialKind, authenticated_caller};
 use node_cluster::replacement::{Held, dropped};
 use node_common::audit;
 use raft_machine::secrets;
@@ -44,7 +43,7 @@ impl Replacements for Administrator {
 
     async fn cancel_key_replacement(&self, request: Request<GetKeyReplacementRequest>) -> Reply {
         let service = self.service()?;
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let row = service.last_replacement().await?;
         let row = row.filter(|row| row.plan.kind == ReplacementKind::MasterKey && row.phase <= Phase::Kit);
         let row = row.ok_or_else(|| failed("only a rotation whose kit is not written can be cancelled"))?;
@@ -56,7 +55,7 @@ impl Replacements for Administrator {
 
     async fn finish_shut_out(&self, request: Request<GetKeyReplacementRequest>) -> Reply {
         let service = self.service()?;
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         service.last_replacement().await?;
         service.check_unfenced()?;
         let held = service.held_keys()?;
@@ -77,7 +76,7 @@ impl Replacements for Administrator {
 
     async fn drop_master_key(&self, request: Request<DroppedMasterKey>) -> Reply<DroppedMasterKey> {
         let service = self.service()?;
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let version = request.get_ref().version;
         service.last_replacement().await?;
         service.held_keys()?;

@@ -3,13 +3,12 @@
 mod inspect;
 mod setup;
 
-use api_admin::authenticated_admin;
-use api_admin::port::Admin;
 use api_admin::proto::replication_server::Replication;
 use api_admin::proto::{
     ListReplicationRequest, ReplicatedBucket, ReplicationComparison, ReplicationDetail, ReplicationList,
     ReplicationRequest, ReplicationSetup, ReplicationSetupResult,
 };
+use api_admin::{AdminCaller, authenticated_caller};
 use futures_util::FutureExt;
 use node_common::audit;
 use node_storage::replication::wake_command;
@@ -41,7 +40,7 @@ impl Replication for Administrator {
     }
 
     async fn setup_replication(&self, request: Request<ReplicationSetup>) -> Reply<ReplicationSetupResult> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         Ok(Response::new(
             setup::run(self.service()?, &admin, request.into_inner())
                 .boxed()
@@ -61,7 +60,7 @@ impl Replication for Administrator {
     }
 
     async fn repair_replication(&self, request: Request<ReplicationRequest>) -> Reply<ReplicationDetail> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let bucket = &request.get_ref().bucket;
         let (id, _) = find(service, bucket).await?;
@@ -71,7 +70,7 @@ impl Replication for Administrator {
     }
 
     async fn promote_bucket(&self, request: Request<ReplicationRequest>) -> Reply<ReplicationDetail> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let ReplicationRequest { bucket, force, .. } = request.get_ref();
         let (id, site) = find(service, bucket).await?;
@@ -89,7 +88,7 @@ impl Replication for Administrator {
     }
 
     async fn demote_bucket(&self, request: Request<ReplicationRequest>) -> Reply<ReplicationDetail> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let bucket = &request.get_ref().bucket;
         let (id, site) = find(service, bucket).await?;
@@ -103,7 +102,7 @@ impl Replication for Administrator {
     }
 
     async fn remove_replication(&self, request: Request<ReplicationRequest>) -> Reply<ReplicatedBucket> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let removal = setup::remove(self.service()?, &admin, &request.get_ref().bucket);
         Ok(Response::new(removal.boxed().await?))
     }
@@ -156,6 +155,6 @@ async fn demote(service: &AdminService, id: BucketId, user: PrincipalName) -> Re
     change(service, id, ReplicationChange::Demote(user)).await
 }
 
-fn record(admin: &Admin, bucket: &str, action: &str) {
+fn record(admin: &AdminCaller, bucket: &str, action: &str) {
     audit!(INFO, "admin.replication", %admin, bucket, action, "admin changed the replication of a bucket");
 }

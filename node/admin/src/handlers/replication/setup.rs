@@ -2,7 +2,7 @@
 //!
 //! The sides of a pair share the key that the standby generates, so one exchange serves both directions.
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use api_admin::proto::{
     AddTargetRequest, ReplicatedBucket, ReplicationSetup, ReplicationSetupResult, TargetGrant,
 };
@@ -38,7 +38,7 @@ pub(super) fn rules(view: &View, id: BucketId) -> Result<Option<ReplicationRules
 
 pub(super) async fn run(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     mut request: ReplicationSetup,
 ) -> Result<ReplicationSetupResult, Error> {
     let has_endpoint = request.endpoint.is_some();
@@ -200,7 +200,7 @@ async fn put_rule(service: &AdminService, bucket: BucketId, text: String) -> Res
 
 pub(super) async fn remove(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     bucket: &str,
 ) -> Result<ReplicatedBucket, Error> {
     let (view, id, _) = service.tenants_bucket(bucket).await?;

@@ -1,6 +1,6 @@
 //! Sets the expiry clock to agreed time, on an admin's word that this time is right.
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use api_admin::proto::TimeConfirmation;
 use node_common::audit;
 use node_common::human::moment;
@@ -23,7 +23,7 @@ impl AdminService {
 
     pub(super) async fn set_expiry_clock(
         &self,
-        admin: &Admin,
+        admin: &AdminCaller,
         confirmed_ms: u64,
     ) -> Result<TimeConfirmation, Error> {
         loop {

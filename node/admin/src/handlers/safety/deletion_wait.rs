@@ -1,6 +1,6 @@
 //! Shows and ends the wait of deletions after a cold start.
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use api_admin::proto::{HeldJob, HeldWork};
 use node_common::findings::{Code, Finding};
 use node_common::{audit, chain};
@@ -70,7 +70,7 @@ impl AdminService {
         Ok((!job.work.is_empty()).then_some(job))
     }
 
-    pub(super) async fn end_deletion_wait(&self, admin: &Admin) -> Result<(), Error> {
+    pub(super) async fn end_deletion_wait(&self, admin: &AdminCaller) -> Result<(), Error> {
         let stored = self.query(|tables| Ok(DeletionWait::read(tables)?));
         if stored.await?.is_empty() {
             return Ok(());

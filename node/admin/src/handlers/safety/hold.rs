@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use node_common::audit;
 use node_common::findings::{Code, Finding};
 use node_storage::jobs::{AfterRecovery, HELD_AFTER_RECOVERY, JobId};
@@ -34,7 +34,7 @@ impl AdminService {
         }))
     }
 
-    pub(crate) async fn resume_held(&self, admin: &Admin, jobs: &[String]) -> Result<(), Error> {
+    pub(crate) async fn resume_held(&self, admin: &AdminCaller, jobs: &[String]) -> Result<(), Error> {
         let holdable = Vec::from_iter(self.local_status.job_status.holdable().into_keys());
         if let Some(unknown) = jobs.iter().find(|job| !holdable.contains(&job.as_str())) {
             return Err(Error::NotFound(format!(

@@ -7,12 +7,12 @@ mod hold;
 mod kept_replicas;
 mod redundancy;
 
+use api_admin::authenticated_caller;
 use api_admin::proto::safety_server::Safety;
 use api_admin::proto::{
     ConfirmTimeRequest, HeldJobs, JobNames, KeptReplicaCounts, ListHeldJobsRequest, RedundancyChange,
     RedundancyEffect, SweepScope, TimeConfirmation,
 };
-use api_admin::{authenticated_admin, authenticated_caller};
 pub(crate) use hold::check_transfer;
 use tonic::{Request, Response, Status};
 
@@ -31,7 +31,7 @@ impl Safety for Administrator {
     }
 
     async fn resume_held_jobs(&self, request: Request<JobNames>) -> Result<Response<JobNames>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let (deletions, jobs): (Vec<_>, Vec<_>) = request
             .into_inner()
@@ -60,7 +60,7 @@ impl Safety for Administrator {
         &self,
         request: Request<ConfirmTimeRequest>,
     ) -> Result<Response<TimeConfirmation>, Status> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let confirmed_ms = request.into_inner().confirmed_ms;
         let confirmation = match confirmed_ms {

@@ -3,7 +3,7 @@
 mod edit;
 mod list;
 
-use api_admin::authenticated_admin;
+use api_admin::authenticated_caller;
 use api_admin::proto::sign_on_server::SignOn;
 use api_admin::proto::{GetSignOnRequest, SignOnChange, SignOnName, SignOnSettings};
 use edit::{Edit, Kind, parse_keys};
@@ -29,7 +29,7 @@ impl SignOn for Administrator {
         &self,
         request: Request<GetSignOnRequest>,
     ) -> Result<Response<SignOnSettings>, Status> {
-        authenticated_admin(&request)?;
+        authenticated_caller(&request)?;
         let oidc = self.service()?.current_oidc().await?;
         Ok(Response::new(list::settings(&oidc)))
     }
@@ -69,7 +69,7 @@ impl SignOn for Administrator {
     }
 
     async fn revoke_role_sessions(&self, request: Request<SignOnName>) -> Reply {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let role = request.into_inner();
         self.service()?.revoke_role(&role.name).await?;
         audit!(WARN, "admin.role_revoke", %admin, role = %role.name, "admin revoked the sessions of a role");
@@ -79,7 +79,7 @@ impl SignOn for Administrator {
 
 impl Administrator {
     async fn edit_sign_on(&self, request: Request<String>, kind: Kind, edit: Edit) -> Reply {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let mut item = SignOnName::default();
         item.name = request.into_inner();

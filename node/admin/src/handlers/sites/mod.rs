@@ -16,7 +16,7 @@ mod switching;
 mod terms;
 mod windows;
 
-use api_admin::authenticated_admin;
+use api_admin::authenticated_caller;
 use api_admin::proto::sites_server::Sites;
 use api_admin::proto::{SiteInvitation, SiteOptions, SitePairing, SiteStatus};
 use futures_util::FutureExt;
@@ -35,7 +35,7 @@ type Reply<T = SiteStatus> = Result<Response<T>, Status>;
 #[tonic::async_trait]
 impl Sites for Administrator {
     async fn invite_site(&self, request: Request<SitePairing>) -> Reply<SiteInvitation> {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let invitation = pairing::invite(self.service()?, request.get_ref())
             .boxed()
             .await?;
@@ -44,7 +44,7 @@ impl Sites for Administrator {
     }
 
     async fn pair_site(&self, request: Request<SitePairing>) -> Reply {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let paired = pairing::pair(self.service()?, &admin, request.get_ref()).boxed();
         Ok(Response::new(paired.await?))
     }
@@ -54,13 +54,13 @@ impl Sites for Administrator {
     }
 
     async fn demote_site(&self, request: Request<SiteOptions>) -> Reply {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let step = switching::demote(self.service()?, &admin, request.get_ref()).boxed();
         Ok(Response::new(step.await?))
     }
 
     async fn promote_site(&self, request: Request<SiteOptions>) -> Reply {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let step = if request.get_ref().force {
             switching::fail_over(self.service()?, &admin).boxed()
         } else {
@@ -70,7 +70,7 @@ impl Sites for Administrator {
     }
 
     async fn resolve_site(&self, request: Request<SiteOptions>) -> Reply {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         let keeps_primary = is_first(request.get_ref().catalog.as_deref(), ["primary", "standby"])?;
         let keeps_versions = is_first(request.get_ref().versions.as_deref(), ["keep", "discard"])?;
@@ -100,7 +100,7 @@ impl Sites for Administrator {
     }
 
     async fn unpair_site(&self, request: Request<SiteOptions>) -> Reply {
-        let admin = authenticated_admin(&request)?;
+        let admin = authenticated_caller(&request)?;
         let service = self.service()?;
         if let Some(mut pair) = control::read(service).await? {
             audit!(WARN, "admin.site", %admin, "admin is ending the site pair");

@@ -1,6 +1,6 @@
 //! Invitations, and both sides of their acceptance.
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use api_admin::proto::{SiteInvitation, SitePairing, SiteStatus};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use futures_util::FutureExt;
@@ -44,7 +44,7 @@ pub(super) async fn invite(service: &AdminService, request: &SitePairing) -> Res
 
 pub(super) async fn pair(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     request: &SitePairing,
 ) -> Result<SiteStatus, Error> {
     let bytes = BASE64_URL_SAFE_NO_PAD.decode(request.token.trim()).ok();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use api_admin::proto::{SiteOptions, SiteStatus};
 use futures_util::FutureExt;
 use node_common::audit;
@@ -29,7 +29,7 @@ const MAX_NAMED_BYTES: usize = 2000;
 
 pub(super) async fn demote(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     options: &SiteOptions,
 ) -> Result<SiteStatus, Error> {
     let (mut pair, channel) = control::connect(service).await?;
@@ -54,7 +54,7 @@ pub(super) async fn demote(
 /// Demotes a fenced site. Without the exchange, the users that it never sent would become local.
 async fn rejoin(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     pair: &mut PairRecord,
     channel: &Channel,
 ) -> Result<(), Error> {
@@ -65,7 +65,7 @@ async fn rejoin(
 /// One step of a planned switch. Only the last one stops writes.
 async fn switch(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     mut pair: PairRecord,
     channel: &Channel,
     options: &SiteOptions,
@@ -231,7 +231,7 @@ pub(super) async fn resume_writes(service: &AdminService, end: MillisUtc) -> Res
 
 pub(super) async fn promote(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     is_waiting: bool,
 ) -> Result<SiteStatus, Error> {
     let (mut pair, channel) = control::connect(service).await?;
@@ -264,7 +264,7 @@ pub(super) async fn promote(
     Ok(status)
 }
 
-pub(super) async fn fail_over(service: &AdminService, admin: &Admin) -> Result<SiteStatus, Error> {
+pub(super) async fn fail_over(service: &AdminService, admin: &AdminCaller) -> Result<SiteStatus, Error> {
     const PAUSE: &str = "versions may be missing since a fail-over; `jobs resume lifecycle` ends the pause";
     let (mut pair, channel) = control::connect(service).await?;
     // If the other site is up, this learns the period to exceed.
@@ -288,7 +288,7 @@ pub(super) async fn fail_over(service: &AdminService, admin: &Admin) -> Result<S
 
 async fn enter(
     service: &AdminService,
-    admin: &Admin,
+    admin: &AdminCaller,
     pair: &mut PairRecord,
     state: PairState,
 ) -> Result<(), Error> {

@@ -11,7 +11,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use api_admin::proto::transfers_server::Transfers;
 use api_admin::proto::{
     EstimateTransferRequest, ListSkippedRequest, ListTransfersRequest, SkippedList, SkippedObject, Transfer,
@@ -42,7 +42,7 @@ const LONGEST_CURSOR: usize = 16 << 10;
 impl Transfers for Administrator {
     async fn start_transfer(&self, request: Request<TransferRequest>) -> Result<Response<Transfer>, Status> {
         let service = self.service()?;
-        let admin = api_admin::authenticated_admin(&request)?;
+        let admin = api_admin::authenticated_caller(&request)?;
         let started = service
             .begin_transfer(&admin, request.into_inner(), TransferOptions::default())
             .await?;
@@ -79,7 +79,7 @@ impl Transfers for Administrator {
 
     async fn commit_import(&self, request: Request<TransferName>) -> Result<Response<Transfer>, Status> {
         let service = self.service()?;
-        let admin = api_admin::authenticated_admin(&request)?;
+        let admin = api_admin::authenticated_caller(&request)?;
         let (key, row) = service
             .query(move |tables| named(tables, &request.get_ref().bucket, request.get_ref().id))
             .await?;
@@ -104,7 +104,7 @@ impl Transfers for Administrator {
 
     async fn cancel_transfer(&self, request: Request<TransferName>) -> Result<Response<Transfer>, Status> {
         let service = self.service()?;
-        let admin = api_admin::authenticated_admin(&request)?;
+        let admin = api_admin::authenticated_caller(&request)?;
         let (key, _) = service
             .query(move |tables| named(tables, &request.get_ref().bucket, request.get_ref().id))
             .await?;
@@ -137,7 +137,7 @@ impl Transfers for Administrator {
 impl AdminService {
     async fn begin_transfer(
         &self,
-        admin: &Admin,
+        admin: &AdminCaller,
         request: TransferRequest,
         options: TransferOptions,
     ) -> Result<TransferStatus, Error> {

@@ -24,7 +24,7 @@ const MAX_HIDDEN_KEYS: usize = 100;
 impl TransferRuns for Administrator {
     async fn start_run(&self, request: Request<RunRequest>) -> Result<Response<TransferStatus>, Status> {
         let service = self.service()?;
-        let admin = api_admin::authenticated_admin(&request)?;
+        let admin = api_admin::authenticated_caller(&request)?;
         let run = request.into_inner();
         let started = service.begin_transfer(
             &admin,
@@ -69,7 +69,7 @@ impl TransferRuns for Administrator {
         request: Request<TransferName>,
     ) -> Result<Response<TransferStatus>, Status> {
         let service = self.service()?;
-        let admin = api_admin::authenticated_admin(&request)?;
+        let admin = api_admin::authenticated_caller(&request)?;
         let TransferName { bucket, id } = request.into_inner();
         let name = bucket.clone();
         let (key, row) = service.query(move |tables| named(tables, &name, id)).await?;

@@ -4,13 +4,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use api_admin::port::{Admin, AdminRole};
 use api_admin::proto::transfer_runs_server::TransferRuns;
 use api_admin::proto::transfers_server::Transfers;
 use api_admin::proto::{
     EstimateTransferRequest, RunRequest, TransferName, TransferOptions, TransferRequest, TransferStatus,
     VerifyTransferRequest,
 };
+use api_admin::{AdminCaller, AdminRole, CredentialKind};
 use api_s3::port::Versioning;
 use bytes::Bytes;
 use node_backend::Reply;
@@ -37,9 +37,12 @@ impl Stores for OneFolder {
 
 fn authenticated<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request
-        .extensions_mut()
-        .insert(Admin::with_role("ann", AdminRole::Admin));
+    request.extensions_mut().insert(AdminCaller::new(
+        "ann",
+        AdminRole::Admin,
+        CredentialKind::Token,
+        None,
+    ));
     request
 }
 

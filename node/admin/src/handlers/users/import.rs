@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use api_admin::port::AdminCaller;
+use api_admin::AdminCaller;
 use api_admin::proto::{
     ImportUserRequest, ImportedKey, ImportedUser, RegisterAccessKeyRequest, UserAccessKey,
 };

@@ -1,6 +1,6 @@
 //! Checks the requests of the `Users` service and turns them into records.
 
-use api_admin::port::AdminCaller;
+use api_admin::AdminCaller;
 use api_admin::proto::{CreateAccessKeyRequest, UserChange};
 use node_cluster::warnings;
 use node_config::{KeyScope, OPERATOR};

@@ -1,7 +1,6 @@
 //! The admin port accepts admin certificates only.
 
-use api_admin::AdminStream;
-use api_admin::port::{Admin, AdminRole};
+use api_admin::{AdminCaller, AdminRole, CallerStream, CredentialKind};
 use tokio_rustls::server;
 
 use super::*;
@@ -9,8 +8,8 @@ use crate::peers::accepted::Accepted;
 
 /// A node that listens to admins.
 struct AdminPort {
-    listener: ProvenListener<AdminCertPolicy>,
-    streams: mpsc::Receiver<AdminStream<server::TlsStream<Accepted>>>,
+    listener: ProvenListener<AdminPortPolicy>,
+    streams: mpsc::Receiver<CallerStream<server::TlsStream<Accepted>>>,
 }
 
 impl AdminPort {
@@ -31,7 +30,8 @@ impl AdminPort {
             .await
             .unwrap();
         let here = soon(self.streams.recv()).await.unwrap();
-        assert_eq!(here.admin, Admin::with_role(name, AdminRole::Admin));
+        let expected = AdminCaller::new(name, AdminRole::Admin, CredentialKind::Certificate, None);
+        assert_eq!(here.caller, expected);
         assert_eq!(there.name.as_str(), "node-1");
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api_admin::proto::GetStatusRequest;
 use raft_machine::queries;
 
 use super::accidents::heal;
@@ -43,7 +44,10 @@ fn wait_for_rewind(world: &World) {
 
 fn asks_for_confirmation(world: &World) -> bool {
     world.node().run_job("report");
-    let status = world.call_admin(async |mut node| node.status().await).unwrap();
+    let status = world
+        .call_admin(async |node| node.admin().get_status(GetStatusRequest {}).await)
+        .unwrap()
+        .into_inner();
     status
         .problems
         .iter()

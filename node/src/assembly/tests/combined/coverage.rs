@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use api_admin::proto::ListJobsRequest;
 use cluster_tests_kit::replica;
 use raft_machine::invariants::World as Rows;
 use raft_types::BlobId;
@@ -55,10 +56,8 @@ impl World {
             return Vec::new();
         }
         let mut names = Vec::new();
-        for job in self
-            .call_admin(async |mut node| node.jobs().await)
-            .unwrap_or_default()
-        {
+        let listed = self.call_admin(async |node| node.admin().list_jobs(ListJobsRequest {}).await);
+        for job in listed.map(|list| list.into_inner().jobs).unwrap_or_default() {
             let name = format!("job {}", job.name);
             if job.items > 0 {
                 sim::reach(&name);

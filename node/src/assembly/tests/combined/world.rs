@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_admin::AdminClient;
+use api_admin::AdminConnection;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fastrand::Rng;
 use raft::{Clock, FakeClock};
@@ -338,10 +338,10 @@ impl World {
     }
 
     /// Uses the admin API, for what the command line does not write to standard output.
-    pub(super) fn call_admin<T>(&self, call: impl AsyncFnOnce(AdminClient) -> T) -> T {
+    pub(super) fn call_admin<T>(&self, call: impl AsyncFnOnce(AdminConnection) -> T) -> T {
         Host::new("operator").block_on(async {
             let stream = UnixStream::connect(self.path("data/admin.sock")).await.unwrap();
-            call(AdminClient::over(stream).await.unwrap()).await
+            call(AdminConnection::over(stream).await.unwrap()).await
         })
     }
 

@@ -309,7 +309,7 @@ async fn a_second_primary_withholds_the_claim_until_a_comparison() {
     assert_eq!(wake_count(&both.view(), both.bucket).unwrap(), 2);
     let status = crate::handlers::sites::status::describe(&both.b.service, &both.b.pair()).unwrap();
     assert!(status.problems.concat().contains("two primaries"), "{status:?}");
-    let admin = Admin::Local { user: None };
+    let admin = AdminCaller::local(None);
     let step = Box::pin(switching::demote(
         &both.a.service,
         &admin,
@@ -340,7 +340,7 @@ async fn leaving_sse_c_versions_needs_consent_and_skips_no_other_check() {
     let both = Box::pin(Lagging::new()).await;
     let failure = "it is encrypted with a key that only its client has (SSE-C)";
     both.mark_head(Progress::Failed(failure.to_owned())).await;
-    let admin = Admin::Local { user: None };
+    let admin = AdminCaller::local(None);
     let mut options = SiteOptions::default();
     let refusal = Box::pin(switching::demote(&both.a.service, &admin, &options)).await;
     let refusal = refusal.unwrap_err().to_string();

@@ -17,7 +17,7 @@ mod switches;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-use api_admin::port::Admin;
+use api_admin::AdminCaller;
 use api_admin::proto::SiteOptions;
 use api_s3::port::{self, Caller, ObjectGateway};
 use futures_util::future::BoxFuture;

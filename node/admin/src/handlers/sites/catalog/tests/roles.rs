@@ -8,8 +8,6 @@ use super::*;
 use crate::base::administrator::Administrator;
 use crate::handlers::sites::{demotion, frontier, status};
 
-const ADMIN: Admin = Admin::Local { user: None };
-
 async fn enter(node: &Node, state: PairState, period: u64) {
     let mut pair = PairRecord {
         state,
@@ -77,7 +75,7 @@ async fn a_refused_promotion_changes_nothing() {
     let (a, b) = Box::pin(sites("", "")).await;
     enter(&a, PairState::Fenced, 1).await;
     let before = a.pair();
-    let refusal = Box::pin(switching::promote(&a.service, &ADMIN, false)).await;
+    let refusal = Box::pin(switching::promote(&a.service, &AdminCaller::local(None), false)).await;
     assert!(refusal.unwrap_err().to_string().contains("not handed over"));
     assert_eq!(a.pair(), before);
     shut_down([a, b]).await;

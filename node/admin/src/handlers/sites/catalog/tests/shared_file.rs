@@ -108,7 +108,7 @@ impl Node {
 
 fn request<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
-    request.extensions_mut().insert(Admin::Local { user: None });
+    request.extensions_mut().insert(AdminCaller::local(None));
     request
 }
 

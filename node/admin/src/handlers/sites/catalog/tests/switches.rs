@@ -2,8 +2,6 @@
 
 use super::*;
 
-const ADMIN: Admin = Admin::Local { user: None };
-
 #[tokio::test]
 async fn failed_removals_stop_neither_other_buckets_nor_writes() {
     let (a, b) = Box::pin(sites("", "")).await;
@@ -42,7 +40,7 @@ async fn failed_removals_stop_neither_other_buckets_nor_writes() {
 
     let before = a.pair();
     let options = SiteOptions::default();
-    let refusal = Box::pin(switching::demote(&a.service, &ADMIN, &options)).await;
+    let refusal = Box::pin(switching::demote(&a.service, &AdminCaller::local(None), &options)).await;
     assert!(refusal.unwrap_err().to_string().contains("locks end"));
     assert_eq!(a.pair(), before);
     shut_down([a, b]).await;
@@ -52,7 +50,7 @@ async fn failed_removals_stop_neither_other_buckets_nor_writes() {
 async fn a_promotion_warns_of_later_sequencers() {
     let (a, b) = Box::pin(sites("", "")).await;
     a.join(&b, PairState::HandedOver).await;
-    let status = Box::pin(switching::promote(&b.service, &ADMIN, false)).await;
+    let status = Box::pin(switching::promote(&b.service, &AdminCaller::local(None), false)).await;
     let warnings = status.unwrap().warnings;
     assert!(
         warnings[0].contains("restores the bucket's own window"),

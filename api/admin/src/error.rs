@@ -1,8 +1,32 @@
-//! Converts between the port's errors and gRPC statuses.
+//! The errors that a client sees, decoded from gRPC statuses.
 
 use tonic::{Code, Status};
 
-use crate::port::Error;
+/// An error that a node returned, by its gRPC code. Messages are human-readable and name the affected resource.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The request is invalid.
+    #[error("{0}")]
+    Invalid(String),
+    /// The named resource does not exist.
+    #[error("{0}")]
+    NotFound(String),
+    /// The request is unsafe or impossible in the current state. Nothing was changed.
+    #[error("{0}")]
+    Refused(String),
+    /// Conflict with a concurrent change. This call changed nothing.
+    #[error("{0}")]
+    Changed(String),
+    /// Accepted, but not in effect everywhere before the timeout. It may still complete.
+    #[error("{0}")]
+    Late(String),
+    /// There is no leader, or the node is not ready. A change may or may not take effect.
+    #[error("{0}")]
+    Unavailable(String),
+    /// An unexpected error; see the node's log.
+    #[error("{0}")]
+    Internal(String),
+}
 
 /// Failure of an admin call.
 #[derive(Debug, thiserror::Error)]
@@ -42,24 +66,9 @@ pub(crate) fn with_causes(status: &Status) -> String {
     text
 }
 
-impl From<Error> for Status {
-    fn from(error: Error) -> Self {
-        let (code, words) = match error {
-            Error::Invalid(words) => (Code::InvalidArgument, words),
-            Error::NotFound(words) => (Code::NotFound, words),
-            Error::Refused(words) => (Code::FailedPrecondition, words),
-            Error::Changed(words) => (Code::Aborted, words),
-            Error::Late(words) => (Code::DeadlineExceeded, words),
-            Error::Unavailable(words) => (Code::Unavailable, words),
-            Error::Internal(words) => (Code::Internal, words),
-        };
-        Self::new(code, words)
-    }
-}
-
-/// Converts a status returned by a node to a port error. `None` for any other status: the connection failed, or the
+/// Decodes a status that a node returned. `None` for any other status: the connection failed, or the
 /// node does not implement the RPC.
-pub(super) fn decode_error(status: &Status) -> Option<Error> {
+fn decode_error(status: &Status) -> Option<Error> {
     // A status from the server has no source error, so one with a source was created locally.
     if std::error::Error::source(status).is_some() {
         return None;

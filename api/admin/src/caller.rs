@@ -3,8 +3,8 @@
 use std::fmt;
 
 use raft_types::MillisUtc;
-
-use super::{Admin, AdminRole};
+use raft_types::records::AdminRole;
+use tonic::{Request, Status};
 
 /// How a caller was authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,17 +36,18 @@ impl CredentialKind {
     }
 }
 
-/// The caller of an admin call. It displays as its name in the audit log, which grants nothing.
+/// The caller of an admin call. It displays as in the audit log: `NAME (ROLE)`, or only the name for a local user and
+/// for a caller without a role. The name grants nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdminCaller {
-    pub(crate) name: Admin,
-    pub(crate) role: Option<AdminRole>,
-    pub(crate) credential: CredentialKind,
-    pub(crate) expires: Option<MillisUtc>,
+    name: String,
+    role: Option<AdminRole>,
+    credential: CredentialKind,
+    expires: Option<MillisUtc>,
 }
 
 impl AdminCaller {
-    /// A caller that is logged as `NAME (ROLE)`.
+    /// A caller with a role.
     #[must_use]
     pub fn new(
         name: impl fmt::Display,
@@ -55,7 +56,7 @@ impl AdminCaller {
         expires: Option<MillisUtc>,
     ) -> Self {
         Self {
-            name: Admin::with_role(name, role),
+            name: name.to_string(),
             role: Some(role),
             credential,
             expires,
@@ -65,38 +66,25 @@ impl AdminCaller {
     /// A user of the admin socket, with its uid if the operating system reports it.
     #[must_use]
     pub fn local(user: Option<u32>) -> Self {
-        Self {
-            name: Admin::Local { user },
-            role: Some(AdminRole::Admin),
-            credential: CredentialKind::LocalSocket,
-            expires: None,
-        }
+        let name = user.map_or_else(|| "a local user".to_owned(), |user| format!("local user {user}"));
+        Self::new(name, AdminRole::Admin, CredentialKind::LocalSocket, None)
     }
 
     /// A caller that is refused every call.
     #[must_use]
     pub fn without_role(name: String) -> Self {
         Self {
-            name: Admin::Certified(name),
+            name,
             role: None,
             credential: CredentialKind::Unknown,
             expires: None,
         }
     }
 
-    /// The name for the audit log.
-    #[must_use]
-    pub fn admin(&self) -> Admin {
-        self.name.clone()
-    }
-
-    /// The name in its certificate, without the role.
+    /// The name in its certificate, if it presented one.
     #[must_use]
     pub fn certificate_name(&self) -> Option<&str> {
-        match (&self.name, self.credential) {
-            (Admin::Certified(name), CredentialKind::Certificate) => name.split(' ').next(),
-            _ => None,
-        }
+        (self.credential == CredentialKind::Certificate).then_some(self.name.as_str())
     }
 
     /// The role, if it has one.
@@ -120,6 +108,51 @@ impl AdminCaller {
 
 impl fmt::Display for AdminCaller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.name, f)
+        match self.role {
+            Some(role) if self.credential != CredentialKind::LocalSocket => {
+                write!(f, "{} ({})", self.name, role.name())
+            }
+            _ => f.write_str(&self.name),
+        }
+    }
+}
+
+/// The caller that the connection authenticated.
+///
+/// # Errors
+/// The request did not arrive on a [`CallerStream`](crate::CallerStream).
+pub fn authenticated_caller<T>(request: &Request<T>) -> Result<AdminCaller, Status> {
+    let caller = request.extensions().get::<AdminCaller>().cloned();
+    caller.ok_or_else(|| Status::unauthenticated("the connection is not authenticated as an admin"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn certified(name: &str) -> AdminCaller {
+        AdminCaller::new(name, AdminRole::Viewer, CredentialKind::Certificate, None)
+    }
+
+    #[test]
+    fn callers_display_as_in_the_audit_log() {
+        for (caller, shown) in [
+            (certified("ann"), "ann (viewer)"),
+            (AdminCaller::local(Some(7)), "local user 7"),
+            (AdminCaller::local(None), "a local user"),
+            (
+                AdminCaller::without_role("invitation 1".to_owned()),
+                "invitation 1",
+            ),
+        ] {
+            assert_eq!(caller.to_string(), shown);
+        }
+    }
+
+    #[test]
+    fn name_is_never_parsed() {
+        let caller = certified("ann (admin)");
+        assert_eq!(caller.role(), Some(AdminRole::Viewer));
+        assert_eq!(caller.certificate_name(), Some("ann (admin)"));
     }
 }
