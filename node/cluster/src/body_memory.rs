@@ -10,7 +10,7 @@ const LARGEST_DEFAULT: u64 = 1 << 30;
 /// `server.body_memory` in bytes or, if that is unset, what fits `limit`.
 pub fn size(limit: MemoryLimit, config: &NodeConfig) -> u64 {
     let configured = config.server.body_memory;
-    if config.settings().has_body_memory {
+    if config.server.has_body_memory {
         return configured;
     }
     let full = (limit.0 / 2).clamp(configured, LARGEST_DEFAULT);

@@ -153,10 +153,10 @@ pub fn restrict_derived_token(metadata: &Metadata, node: &NodeConfig, secret: &C
         .cluster
         .as_ref()
         .and_then(|cluster| cluster.discovery.as_ref());
-    if let Some(prefix) = &node.settings().gateway_prefix
+    if let Some(prefix) = node.gateway_prefix()
         && (discovery.is_none() || handle.identity().name.as_str().starts_with(prefix))
     {
-        handle.restrict_to_gateways(derived_token(secret).id, prefix.clone());
+        handle.restrict_to_gateways(derived_token(secret).id, prefix.to_owned());
     }
 }
 

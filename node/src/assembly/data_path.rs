@@ -92,8 +92,7 @@ impl Context<'_> {
         );
         let reader = reader.with_cache(read_cache(self.local, reserve, &self.local_status).await?);
         let reader = Arc::new(reader.with_hedging(self.local.server.hedged_reads));
-        self.backends
-            .set_extra_requests(self.local.settings().extra_requests);
+        self.backends.set_extra_requests(self.local.server.extra_requests);
         let chunk = ChunkSize::from_bytes(u64::from(self.settings.encryption.chunk_size))
             .ok_or("encryption.chunk_size is not a power of two from 2^12 to 2^20")?;
         let access = Arc::new(self.access());

@@ -122,7 +122,7 @@ impl Assemble for PassThroughAssembly {
             max_put: config.cluster.max_object_size,
             options: S3Options {
                 presigned_v2: server.presigned_v2,
-                header_v2: config.node.settings().header_v2,
+                header_v2: config.node.server.header_v2,
             },
         };
         let bodies = BodyResources::new(&BodyConfig {

@@ -54,13 +54,11 @@ pub(super) async fn open_store(
         None => raft_time::spawn_blocking(move || Store::open(options)).await?,
     };
     let mut store = opened.map_err(|error| with_remedy(error, &local.data_dir))?;
-    if let Some(limit) = local.settings().max_round_trip {
-        store.set_max_round_trip(limit);
-    }
-    if let Some(interval) = local.settings().digest_interval
-        && local.settings().has_digest_interval
-    {
-        store.set_digest_interval(interval);
+    if let Some(cluster) = &local.cluster {
+        store.set_max_round_trip(cluster.max_round_trip);
+        if let Some(interval) = cluster.digest_interval {
+            store.set_digest_interval(interval);
+        }
     }
     let size = Sizes::of(local).block_cache;
     store.set_block_cache_size(size);

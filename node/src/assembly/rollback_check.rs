@@ -49,9 +49,7 @@ impl RollbackCheck<'_> {
             MarkerKeeper::new(backup, Arc::clone(self.backends), self.config.node.backup.enabled);
         keeper.check_at_start(&self.locations(stored)).await?;
         wait_while_halted(&keeper, metadata, self.identity, self.administrator).await?;
-        keeper
-            .begin_wait(self.config.node.settings().cold_start_wait)
-            .await?;
+        keeper.begin_wait(self.config.node.cold_start_wait).await?;
         Ok(Arc::new(keeper))
     }
 

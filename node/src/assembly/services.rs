@@ -54,7 +54,7 @@ impl Context<'_> {
         };
         let options = S3Options {
             presigned_v2: self.local.server.presigned_v2,
-            header_v2: self.local.settings().header_v2,
+            header_v2: self.local.server.header_v2,
         };
         let observer = self.backends.usage().clients.counting(observer);
         S3Service::with_options(

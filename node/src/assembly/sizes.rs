@@ -28,7 +28,6 @@ impl Sizes {
     }
 
     fn within(limit: MemoryLimit, config: &NodeConfig) -> Self {
-        let settings = config.settings();
         let scale = |smallest: usize, default: u64| limit.scale(smallest, default as usize) as u64;
         let body_memory = config.server.body_memory;
         let mut sizes = Self {
@@ -38,22 +37,22 @@ impl Sizes {
             // Two of the largest chunks, and two of the largest documents.
             signed_chunks: scale(32 << 20, BodyConfig::default().chunk_memory),
             documents: limit.scale(8 << 20, Limits::default().document_memory),
-            block_cache: settings.block_cache_size,
+            block_cache: config.metadata.block_cache_size,
             read_cache: config.cache.max_size,
             connections: config.server.max_connections,
         };
-        if !settings.has_body_memory {
+        if !config.server.has_body_memory {
             sizes.s3proxy_objects = sizes.bodies.min(body_memory);
             let spare = limit.0.saturating_sub(STATELESS_RESERVE);
             sizes.stateless_s3proxy_objects = spare.clamp(sizes.s3proxy_objects, body_memory);
         }
-        if !settings.has_block_cache_size {
+        if !config.metadata.has_block_cache_size {
             sizes.block_cache = limit.scale(32 << 20, sizes.block_cache);
         }
-        if !settings.has_cache_size {
+        if !config.cache.has_max_size {
             sizes.read_cache = scale(16 << 20, sizes.read_cache);
         }
-        if !settings.has_max_connections {
+        if !config.server.has_max_connections {
             sizes.connections = limit.scale(512, sizes.connections);
         }
         sizes

@@ -170,7 +170,7 @@ impl Startup<'_> {
         node: &raft::Node,
         observer: Arc<dyn RequestObserver>,
     ) -> Result<(S3Service<Gateway>, NodeComponents), AssembleError> {
-        let gateway_prefix = self.local.settings().gateway_prefix.as_deref();
+        let gateway_prefix = self.local.gateway_prefix();
         let (identity, agreement) = Box::pin(register(node, self.local, gateway_prefix)).await?;
         // Validate this node's file even if the cluster settings override it: it may show that the operator meant the
         // node to run alone.
@@ -287,7 +287,7 @@ impl Startup<'_> {
             tasks.spawn(WatchCertificate::new(tls, context.local, status));
         }
         let administrator = self.administrator;
-        if context.local.settings().iam_api {
+        if context.local.server.iam_api {
             s3.serve_iam(Arc::new(administrator.clone()));
         }
         administrator.open(context.admin_service(&data, &config, backup, oidc, attach.access.clone()));
@@ -299,8 +299,8 @@ impl Startup<'_> {
         site.follow_site(&mut tasks);
         tasks.spawn(administrator.clone().finish_replacements());
         tasks.spawn(administrator.clone().drive_key_replacements());
-        if let Some(prefix) = &context.local.settings().gateway_prefix {
-            tasks.spawn(administrator.clone().remove_stopped_gateways(prefix.clone()));
+        if let Some(prefix) = context.local.gateway_prefix() {
+            tasks.spawn(administrator.clone().remove_stopped_gateways(prefix.to_owned()));
         }
         tasks.spawn(KeepAdopted::new(
             Arc::clone(&adopted),

@@ -119,7 +119,7 @@ impl Administrator {
         match self.service() {
             Ok(service) => {
                 let config = service.config.lock();
-                if config.node.settings().has_body_memory {
+                if config.node.server.has_body_memory {
                     limits += &format!("server.body_memory {}\n", config.node.server.body_memory);
                 } else {
                     limits += "server.body_memory unset\n";

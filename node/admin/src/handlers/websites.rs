@@ -72,7 +72,7 @@ impl Websites for Administrator {
             None => None,
         };
         let host = request.host.to_ascii_lowercase();
-        let domain = service.config.lock().node.settings().website_domain.clone();
+        let domain = service.config.lock().node.website.domain.clone();
         let domain = domain.map(|domain| domain.to_ascii_lowercase());
         let command = service.query(move |tables| assignment(tables, host, bucket, domain.as_deref()));
         service.change_bucket(command.await?).await?;
@@ -144,8 +144,8 @@ pub fn describe(
 fn address(config: &LoadedConfig, bucket: &str) -> Option<(String, String)> {
     let config = config.lock();
     let scheme = config.node.server.tls.as_ref().map_or("http", |_| "https");
-    let domain = config.node.settings().website_domain.as_ref()?;
-    let port = config.node.settings().website_addr.as_ref()?.port;
+    let domain = config.node.website.domain.as_ref()?;
+    let port = config.node.website.listen_addr.as_ref()?.port;
     let host = format!("{bucket}.{domain}");
     let url = format!("{scheme}://{host}:{port}/");
     Some((host, url))

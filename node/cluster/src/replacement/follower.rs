@@ -168,7 +168,7 @@ impl Follower {
                     .execute(ChangeSecrets::Complete(step).command())
                     .await?;
             } else if row.plan.kind == ReplacementKind::ShutOut && !is_fenced {
-                let admits_gateways = node.settings().gateway_prefix.is_some();
+                let admits_gateways = node.gateway_prefix().is_some();
                 admit_discovered(&self.metadata, &node, &self.secret, admits_gateways).await?;
             } else if row.plan.kind == ReplacementKind::MasterKey && row.phase == Phase::Done {
                 let own = &self.access.own;

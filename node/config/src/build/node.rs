@@ -1,7 +1,6 @@
 //! Builds the node-local configuration.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use raft_types::NodeName;
@@ -16,8 +15,8 @@ use crate::settings::node::{first_segment, reserved_names};
 use crate::tls::TlsFile;
 use crate::tls::listener as tls;
 use crate::{
-    ConsoleConfig, ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, NodeSettings,
-    RequestLabels, RequestLimits, Secret, ServerConfig, TlsConfig, TracingConfig, UsageFlush,
+    ConsoleConfig, ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, RequestLabels,
+    RequestLimits, Secret, ServerConfig, TlsConfig, TracingConfig, UsageFlush, WebsiteConfig,
 };
 
 const MIN_TOKEN_LENGTH: usize = 16;
@@ -25,7 +24,13 @@ const SMALLEST_DEFAULT_BODY_MEMORY: u64 = 256 << 20;
 
 pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeConfig> {
     let body_memory = root.server.body_memory.unwrap_or(SMALLEST_DEFAULT_BODY_MEMORY);
-    let server = ServerConfig::from_keys(&root.server, tls(&root.server.tls, findings), body_memory);
+    let server = ServerConfig::from_keys(
+        &root.server,
+        tls(&root.server.tls, findings),
+        body_memory,
+        root.server.body_memory.is_given(),
+        root.server.max_connections.is_given(),
+    );
     let metrics = metrics(root, findings);
     if let Some(address) = metrics.as_ref().and_then(|metrics| metrics.address.as_ref())
         && address.collides_with(&server.listen_addr)
@@ -108,6 +113,8 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         rotate_every: *root.encryption.rotate_every,
         admin_token,
         console: console(root, findings),
+        website: WebsiteConfig::from_keys(&root.website),
+        cold_start_wait: root.garbage.cold_start_wait.value(),
         admin_api_addr: root.admin_api.listen_addr.value(),
         limits,
         usage_flush: UsageFlush {
@@ -119,7 +126,7 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<NodeC
         has_database: root.database.is_given(),
         name: name?,
         data_dir,
-        metadata: MetadataConfig::from_keys(&root.metadata),
+        metadata: MetadataConfig::from_keys(&root.metadata, root.metadata.block_cache_size.is_given()),
         server,
         metrics,
         logging,
@@ -149,7 +156,7 @@ fn max_staleness(root: &RootKeys, findings: &mut Diagnostics) -> Option<Duration
 
 fn cache(root: &RootKeys, findings: &mut Diagnostics) -> crate::CacheConfig {
     let keys = &root.cache;
-    let config = crate::CacheConfig::from_keys(keys);
+    let config = crate::CacheConfig::from_keys(keys, keys.max_size.is_given());
     if !keys.enabled.is_given() && (keys.max_size.is_given() || keys.dir.is_given()) {
         findings.warning(keys.path(), "has no effect without `enabled: true`");
     } else if config.enabled && config.max_size.min(config.max_object_size) == 0 {
@@ -203,7 +210,6 @@ fn console(root: &RootKeys, findings: &mut Diagnostics) -> ConsoleConfig {
         admin,
         session_secret: ui.session_secret.value(),
         force_secure_cookies: *ui.force_secure_cookies,
-        node_settings: Arc::new(NodeSettings::from_keys(root)),
     }
 }
 

@@ -77,6 +77,10 @@ pub(super) fn build(
         *section.tls.renew,
         section.tls.ca_key_file.value(),
         discovery,
+        section
+            .digest_interval
+            .is_given()
+            .then_some(*section.digest_interval),
     ))
 }
 

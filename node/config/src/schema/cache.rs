@@ -23,5 +23,8 @@ section! {
 
     /// The read cache.
     #[derive(Clone, Debug)]
-    pub struct CacheConfig {}
+    pub struct CacheConfig {
+        /// Whether the file sets `max_size`.
+        pub has_max_size: bool,
+    }
 }

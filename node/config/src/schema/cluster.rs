@@ -37,7 +37,7 @@ section! {
         pub leader_wait: Duration = key(Form::Time(millis(0), hours(1))).default("5s").local();
         /// The longest round trip between nodes, or sync of the Raft log, with which the cluster works. Failover
         /// takes up to ten times as long. Set the same value on every node.
-        max_round_trip: Duration = key(Form::Time(millis(250), millis(600))).default("250ms").local();
+        pub max_round_trip: Duration = key(Form::Time(millis(250), millis(600))).default("250ms").local();
         /// How often all nodes checksum their metadata and compare the results. The leader's value applies.
         /// If unset, it grows to 100 times the duration of a checksum, up to a day.
         digest_interval: Duration = key(Form::Time(millis(2000), hours(720))).default("1h").local();
@@ -46,7 +46,7 @@ section! {
         pub voters: usize = key(Form::Count(1, 9)).default("3").local();
         /// A new node whose name starts with this is a gateway: it gets no vote, and the leader removes it once it has
         /// stopped, unless it has disks. Such nodes can join by `discovery`. Set the same value on every node.
-        gateway_prefix: Option<String> = key(Form::Text).local();
+        pub gateway_prefix: Option<String> = key(Form::Text).local();
         /// Joins an existing cluster; use instead of `peers`. Applies while `data_dir` is empty. Requires
         /// `secret_file` and backends that all nodes can access.
         join: JoinKeys = key(Form::Section(JoinKeys::KEYS)).local().switch();
@@ -72,6 +72,8 @@ section! {
         pub ca_key_file: Option<PathBuf>,
         /// How this node finds its cluster under a scheduler.
         pub discovery: Option<DiscoveryConfig>,
+        /// The interval between checksums of the metadata, if the file sets one.
+        pub digest_interval: Option<Duration>,
     }
 }
 

@@ -25,10 +25,13 @@ section! {
         pub check_interval: Duration = key(Form::Time(millis(1), hours(1))).default("1s").local();
         /// Memory for caching the metadata database's blocks, indexes and filters. Raise it above ten million objects.
         /// The default shrinks with less than 512 MiB of memory.
-        block_cache_size: usize = key(Form::Size(32 << 20, 1 << 40)).default("96MiB").local();
+        pub block_cache_size: usize = key(Form::Size(32 << 20, 1 << 40)).default("96MiB").local();
     }
 
-    /// Metadata snapshots and Raft log retention.
+    /// Metadata snapshots, Raft log retention and the block cache.
     #[derive(Clone, Debug, PartialEq, Eq)]
-    pub struct MetadataConfig {}
+    pub struct MetadataConfig {
+        /// Whether the file sets `block_cache_size`.
+        pub has_block_cache_size: bool,
+    }
 }

@@ -52,7 +52,7 @@ section! {
         pub hedged_reads: bool = key(Form::Flag).default("true").local();
         /// Speed up transfers to providers with parallel ranges, read-ahead, parallel uploads and hedged writes. These
         /// use spare memory and at most 5 % of any budget, and pause while a budget is tight.
-        extra_requests: bool = key(Form::Flag).default("true").local();
+        pub extra_requests: bool = key(Form::Flag).default("true").local();
         /// How long the node keeps serving after SIGTERM while `/health/ready` returns 503, so that load balancers
         /// can stop routing to it.
         pub shutdown_delay: Duration = key(ANY_TIME).default("0s").local();
@@ -61,9 +61,9 @@ section! {
         /// Serve URLs presigned with Signature Version 2, the default of boto3, aws-cli 1 and `s3cmd signurl`.
         pub presigned_v2: bool = key(Form::Flag).default("true").local();
         /// Accept Signature Version 2 in the `Authorization` header, for old clients that lack Version 4.
-        header_v2: bool = key(Form::Flag).default("false").local();
+        pub header_v2: bool = key(Form::Flag).default("false").local();
         /// Serve the IAM API on the S3 port, so that admins' keys can manage users, keys, groups and policies there.
-        iam_api: bool = key(Form::Flag).default("false").local();
+        pub iam_api: bool = key(Form::Flag).default("false").local();
         /// Return 200 instead of an error for an unsigned `GET /`, for health checks that cannot use another path.
         pub root: RootAnswer = key(Form::Flag).named("root_health").default("false").local();
         /// TLS for the S3 listener. A changed certificate and key need no reload.
@@ -94,6 +94,10 @@ section! {
         pub tls: Option<TlsConfig>,
         /// Memory budget for all bodies in flight. If the key is unset, this is its smallest default.
         pub body_memory: u64,
+        /// Whether the file sets `body_memory`.
+        pub has_body_memory: bool,
+        /// Whether the file sets `max_connections`.
+        pub has_max_connections: bool,
     }
 }
 
@@ -137,10 +141,14 @@ section! {
 section! {
     struct WebsiteKeys {
         /// Serve websites on this address. It uses `server.tls`, and the limits of the S3 listener.
-        listen_addr: Option<crate::ListenAddr> = key(Form::Address).local();
+        pub listen_addr: Option<crate::ListenAddr> = key(Form::Address).local();
         /// A bucket's website is at `BUCKET.DOMAIN`. Without a domain, only assigned host names are served.
-        domain: Option<String> = key(Form::Text).local();
+        pub domain: Option<String> = key(Form::Text).local();
     }
+
+    /// The listener for static websites.
+    #[derive(Clone, Debug)]
+    pub struct WebsiteConfig {}
 }
 
 section! {

@@ -1,8 +1,6 @@
 //! Settings of the web console.
 
-use std::sync::Arc;
-
-use crate::{ListenAddr, NodeSettings, Secret};
+use crate::{ListenAddr, Secret};
 
 /// The `ui` section.
 #[derive(Clone, Debug)]
@@ -19,7 +17,4 @@ pub struct ConsoleConfig {
     pub session_secret: Option<Secret>,
     /// Whether cookies are always `Secure`.
     pub force_secure_cookies: bool,
-    /// Storage for `NodeConfig::settings`. `NodeConfig` cannot gain a field, even a private one. This part of it can,
-    /// is always present, and is built only by the loader.
-    pub(crate) node_settings: Arc<NodeSettings>,
 }

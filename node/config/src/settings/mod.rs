@@ -8,7 +8,6 @@ pub(crate) mod limits;
 pub(crate) mod managed;
 pub(crate) mod master_key;
 pub(crate) mod node;
-pub(crate) mod node_settings;
 pub(crate) mod oidc;
 
 use self::cluster::ClusterSettings;

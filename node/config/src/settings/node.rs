@@ -9,8 +9,8 @@ use crate::settings::master_key::{MasterKeySource, VaultConfig};
 use crate::values::backend_secrets::BackendSecrets;
 use crate::values::forms::ListenAddr;
 use crate::{
-    ClusterConfig, ConsoleConfig, LoggingConfig, MetadataConfig, NodeSettings, RequestLimits, ServerConfig,
-    UsageFlush,
+    ClusterConfig, ConsoleConfig, LoggingConfig, MetadataConfig, RequestLimits, ServerConfig, UsageFlush,
+    WebsiteConfig,
 };
 
 /// First path segments that the S3 listener reserves for its own endpoints.
@@ -53,6 +53,8 @@ pub struct NodeConfig {
     pub cache: crate::CacheConfig,
     /// The web console.
     pub console: ConsoleConfig,
+    /// The listener for static websites.
+    pub website: WebsiteConfig,
     /// Credentials for the S3 backends.
     pub backend_secrets: BackendSecrets,
     /// Cluster membership; `None` for a single node without a peer listener.
@@ -71,6 +73,8 @@ pub struct NodeConfig {
     pub backup: crate::BackupConfig,
     /// How often imports are repeated.
     pub reconcile_every: Option<Duration>,
+    /// `garbage.cold_start_wait`.
+    pub cold_start_wait: Option<Duration>,
 }
 
 /// A store to migrate from or export to.
@@ -83,9 +87,9 @@ pub enum Remote {
 }
 
 impl NodeConfig {
-    /// The node keys that have no field here.
-    pub fn settings(&self) -> &NodeSettings {
-        &self.console.node_settings
+    /// `cluster.gateway_prefix`.
+    pub fn gateway_prefix(&self) -> Option<&str> {
+        self.cluster.as_ref()?.gateway_prefix.as_deref()
     }
 
     /// Whether there is a key to encrypt with.

@@ -289,15 +289,14 @@ fn settings_that_this_release_does_not_understand_are_refused_by_name() {
 const NODE_KEYS: &str = "server: {header_v2: true}\nwebsite: {listen_addr: ':8080', domain: pages.test}";
 
 #[test]
-fn node_settings_survive_replaced_cluster_settings() {
-    let mut config = minimal(NODE_KEYS).config;
-    config.cluster = ClusterSettings::read(MINIMAL).unwrap();
-    let settings = config.node.settings();
-    assert!(settings.header_v2);
-    assert_eq!(settings.website_addr.as_ref().unwrap().port, 8080);
-    assert_eq!(settings.website_domain.as_deref(), Some("pages.test"));
-    assert_eq!(settings.block_cache_size, 96 << 20);
-    assert_eq!(settings.digest_interval, None);
+fn node_keys_are_fields_of_their_sections() {
+    let node = minimal(NODE_KEYS).config.node;
+    assert!(node.server.header_v2);
+    assert_eq!(node.website.listen_addr.as_ref().unwrap().port, 8080);
+    assert_eq!(node.website.domain.as_deref(), Some("pages.test"));
+    assert_eq!(node.metadata.block_cache_size, 96 << 20);
+    assert!(!node.metadata.has_block_cache_size);
+    assert_eq!(node.gateway_prefix(), None);
 }
 
 #[test]

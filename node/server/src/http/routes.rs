@@ -175,7 +175,7 @@ impl Routes {
                 has_tls: config.node.server.tls.is_some(),
             }),
             website: (place == ListenerKind::Website).then(|| WebsiteEndpoint {
-                domain: config.node.settings().website_domain.as_deref().map(Arc::from),
+                domain: config.node.website.domain.as_deref().map(Arc::from),
             }),
             place,
             admin_api,

@@ -134,7 +134,7 @@ pub(crate) async fn run_with<A: Assemble>(
     let metrics_listener = metrics_address.map(bind).transpose()?;
     let admin_listener = node.admin_api_addr.as_ref().map(bind).transpose()?;
     let console_listener = node.console.listen_addr.as_ref().map(bind).transpose()?;
-    let website_address = node.settings().website_addr.as_ref();
+    let website_address = node.website.listen_addr.as_ref();
     let website_listener = website_address.map(bind).transpose()?;
 
     let health = Health::default();

@@ -124,7 +124,7 @@ fn check(demo: &Demo) -> Result<Option<Welcome>, NodesError> {
         let node = &loaded.config.node;
         let cluster = node.cluster.iter();
         let of_cluster = cluster.flat_map(|cluster| [&cluster.peer_addr, &cluster.admin_addr]);
-        let website = &node.settings().website_addr;
+        let website = &node.website.listen_addr;
         for address in of_cluster.chain([&node.server.listen_addr]).chain(website) {
             // Taken for a moment only.
             drop(bind(address)?);

@@ -35,7 +35,6 @@ fn any_value(is_set: bool) -> Option<String> {
 }
 
 fn of_site(settings: &ClusterSettings, node: &NodeConfig) -> Values {
-    let node = node.settings();
     let mut values = vec![
         ("block_public_access", any_value(settings.blocks_public_access)),
         ("server.region", settings.region.clone()),
@@ -44,10 +43,13 @@ fn of_site(settings: &ClusterSettings, node: &NodeConfig) -> Values {
             "server.max_object_size",
             Some(settings.max_object_size.to_string()),
         ),
-        ("server.header_v2", any_value(node.header_v2)),
-        ("server.iam_api", any_value(node.iam_api)),
-        ("website.listen_addr", any_value(node.website_addr.is_some())),
-        ("website.domain", any_value(node.website_domain.is_some())),
+        ("server.header_v2", any_value(node.server.header_v2)),
+        ("server.iam_api", any_value(node.server.iam_api)),
+        (
+            "website.listen_addr",
+            any_value(node.website.listen_addr.is_some()),
+        ),
+        ("website.domain", any_value(node.website.domain.is_some())),
         (
             "default_storage_class",
             Some(settings.classes.default.to_string()),
