@@ -12,7 +12,6 @@ use api_admin::proto::{
 use api_admin::{AdminConnection, CallError, Error};
 use clap::{Args, Subcommand};
 
-use crate::classes::is_unknown_call;
 use crate::kept_replicas::{Sweep, announce};
 use crate::show::UNKNOWN;
 use crate::table::{bytes, span, table, text};
@@ -257,10 +256,11 @@ async fn point_out_failing_backends(node: &AdminConnection) -> Result<(), CallEr
 /// Each run of an import begins with an empty list of skipped objects, and looks for missing originals last.
 async fn point_out_running_imports(node: &AdminConnection) -> Result<(), AdminError> {
     let mut client = TransfersClient::new(node.channel());
-    let transfers = match client.list_transfers(ListTransfersRequest {}).await {
-        Err(status) if is_unknown_call(&status) => return Ok(()),
-        response => response?.into_inner().transfers,
-    };
+    let transfers = client
+        .list_transfers(ListTransfersRequest {})
+        .await?
+        .into_inner()
+        .transfers;
     for transfer in transfers {
         let is_running = matches!(transfer.state.as_str(), "listing" | "copying");
         if transfer.kind == "import" && is_running && transfer.left_objects > 0 {
@@ -284,10 +284,10 @@ async fn point_out_locks(node: &AdminConnection, losses: &[Loss]) -> Result<(), 
             named.version = loss.version?;
             Some(named)
         }));
-        let locked = match ClusterClient::new(node.channel()).find_locks(request).await {
-            Err(status) if is_unknown_call(&status) => break,
-            response => response?.into_inner(),
-        };
+        let locked = ClusterClient::new(node.channel())
+            .find_locks(request)
+            .await?
+            .into_inner();
         for VersionLock {
             bucket,
             key,

@@ -14,7 +14,6 @@ use clap::{Args, Subcommand};
 use node_common::human::printable;
 use node_config::parse_size;
 use serde_json::Value;
-use tonic::Code;
 
 use crate::show::UNKNOWN;
 use crate::table::{bytes, csv, table, text};
@@ -177,14 +176,11 @@ pub(crate) async fn print_list(
     form.write(list.get_ref(), show)
 }
 
-/// Logical against stored bytes in one line; empty for a node of an earlier release.
+/// Logical against stored bytes in one line.
 pub(crate) async fn totals(node: &AdminConnection) -> Result<String, AdminError> {
     let mut client = ClassesClient::new(node.channel());
-    match client.list_classes(ListClassesRequest::default()).await {
-        Ok(list) => Ok(show_totals(list.get_ref())),
-        Err(status) if is_unknown_call(&status) => Ok(String::new()),
-        Err(status) => Err(status.into()),
-    }
+    let list = client.list_classes(ListClassesRequest::default()).await?;
+    Ok(show_totals(list.get_ref()))
 }
 
 /// Prints the effect of a change on redundancy and space. Returns it.
@@ -193,21 +189,15 @@ pub(crate) async fn print_effect(
     change: RedundancyChange,
     printed: &mut Vec<String>,
 ) -> Result<RedundancyEffect, AdminError> {
-    let effect = match SafetyClient::new(node.channel()).preview_redundancy(change).await {
-        Err(status) if is_unknown_call(&status) => return Ok(RedundancyEffect::default()),
-        response => response?.into_inner(),
-    };
-
+    let effect = SafetyClient::new(node.channel())
+        .preview_redundancy(change)
+        .await?
+        .into_inner();
     if let Some(moves) = &effect.moves {
         eprintln!("{}", printable(&show_preview(moves)));
         printed.extend_from_slice(&moves.warnings);
     }
     Ok(effect)
-}
-
-/// A node checks the role first, and requires `admin` for a call that it does not know.
-pub(crate) fn is_unknown_call(status: &tonic::Status) -> bool {
-    matches!(status.code(), Code::Unimplemented | Code::PermissionDenied)
 }
 
 /// Converts the JSON that the AWS CLI takes. XML is returned as it is.

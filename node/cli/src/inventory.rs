@@ -25,7 +25,7 @@ pub(crate) fn show(list: &SecretList) -> String {
     text(&table)
 }
 
-/// Says what needs Vault besides the master key. A node of an earlier release has no inventory.
+/// Says what needs Vault besides the master key.
 pub(crate) async fn note_transit_keys(node: &AdminConnection) {
     let secrets = list(node).await.unwrap_or_default().secrets;
     for entry in secrets.iter().filter(|entry| entry.kind == "transit") {

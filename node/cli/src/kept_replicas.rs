@@ -53,11 +53,19 @@ pub(crate) async fn warn_of_plaintext(node: &AdminConnection) {
     }
 }
 
-/// Empty if the node cannot count, as one of an earlier release cannot. The command then goes on.
+/// Empty if the node cannot count, as one of release 0.7.0 cannot. The command then goes on.
 async fn count(node: &AdminConnection, scope: SweepScope) -> Vec<KeptReplicaCount> {
     match SafetyClient::new(node.channel()).count_kept(scope).await {
         Ok(counts) => counts.into_inner().backends,
-        Err(status) if crate::classes::is_unknown_call(&status) => Vec::new(),
+        // A node checks the role first, and requires `admin` for a call that it does not know.
+        Err(status)
+            if matches!(
+                status.code(),
+                tonic::Code::Unimplemented | tonic::Code::PermissionDenied
+            ) =>
+        {
+            Vec::new()
+        }
         Err(status) => {
             eprintln!(
                 "holdfast: warning: cannot count the replicas that no metadata refers to: {}",

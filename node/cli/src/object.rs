@@ -5,8 +5,6 @@ use api_admin::proto::{ListShardsRequest, ObjectStat, StatObjectRequest, StoredS
 use api_admin::{AdminConnection, CallError};
 use serde::Serialize;
 
-use crate::classes::is_unknown_call;
-
 #[derive(Serialize)]
 pub(crate) struct ObjectReport {
     #[serde(flatten)]
@@ -40,10 +38,6 @@ pub(crate) async fn stat(
 async fn shards_of(node: &AdminConnection, page: &ObjectStat) -> Result<Vec<StoredShard>, CallError> {
     let mut request = ListShardsRequest::default();
     request.blobs = page.blobs.iter().map(|blob| blob.id.clone()).collect();
-    match ClassesClient::new(node.channel()).list_shards(request).await {
-        Ok(list) => Ok(list.into_inner().shards),
-        // A cluster with a node of an earlier release has no shards.
-        Err(status) if is_unknown_call(&status) => Ok(Vec::new()),
-        Err(status) => Err(status.into()),
-    }
+    let list = ClassesClient::new(node.channel()).list_shards(request).await?;
+    Ok(list.into_inner().shards)
 }

@@ -32,10 +32,6 @@ pub(crate) async fn show_user(
         result => result?,
     };
     let access = match access {
-        Err(status) if status.code() == Code::Unimplemented => {
-            eprintln!("holdfast: upgrade this node to see what the user can reach");
-            return form.write(&entity, describe);
-        }
         Err(status) if status.code() == Code::PermissionDenied => {
             eprintln!(
                 "holdfast: what the user can reach is not shown: {}",

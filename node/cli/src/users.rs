@@ -18,8 +18,8 @@ use node_cluster::warnings;
 use node_common::human::list_or;
 use node_config::{parse_duration, parse_size};
 use node_identity::expiry::parse_expiry;
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 
 use crate::import_users::ImportUsersArgs;
 use crate::table::{bytes, moment, table, text};
@@ -221,11 +221,7 @@ impl UsersCommand {
         let (user, done) = match self {
             Self::List => {
                 let users = list(&mut client).await?;
-                let entities = match Entities::new(node, form).all("user").await {
-                    // A node of an earlier release has no grants.
-                    Err(status) if status.code() == Code::Unimplemented => Vec::new(),
-                    result => result?,
-                };
+                let entities = Entities::new(node, form).all("user").await?;
                 return form.write(&users, |users| show_users(users, &entities));
             }
             Self::People => {

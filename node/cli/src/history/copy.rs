@@ -1,6 +1,5 @@
 //! `holdfast admin snapshots copy`.
 
-use api_admin::CallError;
 use api_admin::proto::CopySnapshotRequest;
 
 use super::connection::Connection;
@@ -16,11 +15,7 @@ pub(super) async fn run(
     form: OutputFormat,
 ) -> Result<(), AdminError> {
     let mut tally = Tally::preview();
-    let previewed = Box::pin(all_pages(&mut node, request.clone(), &mut tally)).await;
-    match previewed {
-        Err(AdminError::Call(CallError::Unknown)) if !dry_run => tally.warn_of_older_node(),
-        other => other?,
-    }
+    Box::pin(all_pages(&mut node, request.clone(), &mut tally)).await?;
     if !dry_run {
         tally = tally.for_real_run();
         Box::pin(all_pages(&mut node, request, &mut tally)).await?;

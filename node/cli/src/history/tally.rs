@@ -49,12 +49,6 @@ impl Tally {
         }
     }
 
-    pub(super) fn warn_of_older_node(&mut self) {
-        let warning = "the node runs an older release, which previews no quotas and does not report public access, \
-                       lost rules, noncurrent versions or unusable named keys";
-        self.warn(warning.to_owned());
-    }
-
     /// Prints the rules of a deleted bucket, and keeps them for `--json`.
     pub(super) fn add_rules(&mut self, rules: RulesAtDeletion) {
         for (title, text) in [

@@ -172,9 +172,6 @@ impl<'a> Restore<'a> {
         for warning in &plan.warnings {
             tally.warn(warning.clone());
         }
-        if plan.is_public.is_none() {
-            tally.warn_of_older_node();
-        }
         Ok(Self {
             node,
             request,

@@ -29,9 +29,8 @@ pub(super) fn render(status: &ClusterStatus, health: Option<&Health>) -> String 
     body + &findings(status, assessment)
 }
 
-/// The notes that are not printed yet, then the problems, on one line each.
-/// Only the findings name the backends. Releases up to 0.5.0 send just the time.
-fn backup_delays(health: &Health, until_ms: u64) -> String {
+/// Only the findings name the backends.
+fn backup_delays(health: &Health) -> String {
     let findings = health
         .assessment
         .iter()
@@ -40,12 +39,10 @@ fn backup_delays(health: &Health, until_ms: u64) -> String {
         .filter(|found| found.code == Code::BackupDelayed.name())
         .map(|found| format!("{} [{}]\n", found.what, found.code))
         .collect();
-    if lines.is_empty() {
-        return format!("{}\n", sentences::backup_delayed(until_ms));
-    }
     lines.concat()
 }
 
+/// The notes that are not printed yet, then the problems, on one line each.
 fn findings(status: &ClusterStatus, assessment: Option<&Assessment>) -> String {
     let problem = |node: Option<&str>, what: &str| format!("! {}: {what}", node.unwrap_or("cluster"));
     let mut notes = Vec::new();
@@ -219,8 +216,8 @@ fn details(health: &Health) -> String {
             let code = Code::RestoreWindowShortened.name();
             out += &format!("that is less than backup.restore_window, because {reason} [{code}]\n");
         }
-        if let Some(next) = span.delayed_until_ms {
-            out += &backup_delays(health, next);
+        if span.delayed_until_ms.is_some() {
+            out += &backup_delays(health);
         }
     }
     out += &history(health);
@@ -254,7 +251,6 @@ mod tests {
     fn a_delayed_backup_is_shown_in_the_words_of_the_node() {
         let mut health = Health::default();
         health.restorable.get_or_insert_default().delayed_until_ms = Some(1);
-        assert!(details(&health).contains("[backup-delayed]"));
         let findings = &mut health.assessment.get_or_insert_default().findings;
         findings.resize_with(1, Default::default);
         findings[0].code = "backup-delayed".to_owned();

@@ -29,7 +29,7 @@ pub(crate) struct Detail {
 struct Report {
     #[serde(flatten)]
     status: ClusterStatus,
-    /// `None` from a node of an earlier release.
+    /// `None` if that call has failed.
     health: Option<Health>,
 }
 
@@ -83,7 +83,7 @@ impl Report {
         Self { status, health }
     }
 
-    /// Already escaped for the terminal. `None` for a node of an earlier release, which sends no assessment.
+    /// Already escaped for the terminal. `None` without an assessment.
     fn short_text(&self, terminal: Terminal) -> Option<String> {
         let health = self.health.as_ref()?;
         let assessment = health.assessment.as_ref()?;
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_release_gets_the_full_form_without_codes() {
+    fn a_status_without_an_assessment_has_the_full_form() {
         let report = Report::new(
             ClusterStatus::default(),
             Some(Health::default()),

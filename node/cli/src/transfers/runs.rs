@@ -1,14 +1,11 @@
-//! Starts transfers and waits for them. Without options, this also works with a node that lacks `TransferRuns`.
+//! Starts transfers and waits for them.
 
 use api_admin::proto::transfer_runs_client::TransferRunsClient;
-use api_admin::proto::transfers_client::TransfersClient;
 use api_admin::proto::{
-    EstimateRunRequest, EstimateTransferRequest, ListRunsRequest, ListTransfersRequest, RunRequest,
-    TransferEstimate, TransferOptions, TransferRequest,
+    EstimateRunRequest, ListRunsRequest, RunRequest, TransferEstimate, TransferOptions, TransferRequest,
 };
 use api_admin::{AdminConnection, CallError, Error};
 use node_common::human::printable;
-use tonic::{Code, Status};
 
 use super::report::Report;
 use crate::follow::Follower;
@@ -70,21 +67,9 @@ impl Runs {
         run
     }
 
-    fn can_fall_back(&self, status: &Status) -> bool {
-        status.code() == Code::Unimplemented && self.options == TransferOptions::default()
-    }
-
     async fn start(&self, node: &AdminConnection) -> Result<Report, CallError> {
-        let response = TransferRunsClient::new(node.channel())
-            .start_run(self.message())
-            .await;
-        if response.as_ref().is_err_and(|status| self.can_fall_back(status)) {
-            let started = TransfersClient::new(node.channel())
-                .start_transfer(self.request.clone())
-                .await?;
-            return Ok(started.into_inner().into());
-        }
-        let started = response?.into_inner();
+        let mut client = TransferRunsClient::new(node.channel());
+        let started = client.start_run(self.message()).await?.into_inner();
         warn(&started.warnings);
         Ok(started.into())
     }
@@ -116,23 +101,12 @@ impl Runs {
         node: &AdminConnection,
         after: String,
     ) -> Result<TransferEstimate, CallError> {
-        let mut request = EstimateRunRequest::default();
-        request.run = Some(self.message());
-        request.after.clone_from(&after);
-        let response = TransferRunsClient::new(node.channel())
-            .estimate_run(request)
-            .await;
-        if response.as_ref().is_err_and(|status| self.can_fall_back(status)) {
-            let request = EstimateTransferRequest {
-                transfer: Some(self.request.clone()),
-                after,
-            };
-            let page = TransfersClient::new(node.channel())
-                .estimate_transfer(request)
-                .await?;
-            return Ok(page.into_inner());
-        }
-        let page = response?.into_inner();
+        let request = EstimateRunRequest {
+            run: Some(self.message()),
+            after,
+        };
+        let mut client = TransferRunsClient::new(node.channel());
+        let page = client.estimate_run(request).await?.into_inner();
         warn(&page.warnings);
         Ok(page.estimate.unwrap_or_default())
     }
@@ -145,23 +119,9 @@ fn warn(warnings: &[String]) {
 }
 
 pub(super) async fn list(node: &AdminConnection) -> Result<Vec<Report>, CallError> {
-    let response = TransferRunsClient::new(node.channel())
-        .list_runs(ListRunsRequest::default())
-        .await;
-    // A node denies a call that it does not know to every role but admin.
-    let is_unknown = |status: &Status| matches!(status.code(), Code::Unimplemented | Code::PermissionDenied);
-    if response.as_ref().is_err_and(is_unknown) {
-        let all = TransfersClient::new(node.channel())
-            .list_transfers(ListTransfersRequest {})
-            .await?;
-        return Ok(all.into_inner().transfers.into_iter().map(Report::from).collect());
-    }
-    Ok(response?
-        .into_inner()
-        .transfers
-        .into_iter()
-        .map(Report::from)
-        .collect())
+    let mut client = TransferRunsClient::new(node.channel());
+    let all = client.list_runs(ListRunsRequest::default()).await?.into_inner();
+    Ok(all.transfers.into_iter().map(Report::from).collect())
 }
 
 /// Shows the progress of a transfer until a run has ended.

@@ -1,5 +1,4 @@
-//! Sentences that follow from the figures of a status. The CLI builds them too, because nodes of earlier releases send
-//! only the figures.
+//! Sentences that follow from the figures of a status. The CLI builds them too, to print them beside those figures.
 
 use super::{Code, Finding};
 use crate::human::{counted, day, moment, span};
