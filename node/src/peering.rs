@@ -8,12 +8,11 @@ use node_cluster::peer_client::founders;
 use node_cluster::renewal::Renewal;
 use node_cluster::replacement::{self, Held};
 use node_config::ClusterConfig;
+use node_config::tls::credentials::PeerTls;
 use node_config::tls::{DISK_PROTOCOL, INSPECT_PROTOCOL, KEYS_PROTOCOL, WORK_PROTOCOL};
 use node_server::http::bind;
 use node_server::lifecycle::AssembleError;
-use node_server::peers::{
-    Dialer, ExpiryWatch, ListenerLimits, PeerCall, PeerPortPolicy, PeerTls, ProvenListener,
-};
+use node_server::peers::{Dialer, ExpiryWatch, ListenerLimits, PeerCall, PeerPortPolicy, ProvenListener};
 use raft::{Admission, PeerStream, Peering};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;

@@ -8,10 +8,11 @@ use api_admin::{AdminConnection, CallError};
 use clap::Args;
 use node_cluster::admin_socket::{self, connect};
 use node_cluster::enrollment::{CONFIG_DIR, CONFIG_FILE};
+use node_common::chain;
 use node_config::tls::TlsError;
 use node_config::tls::expiry::{Ending, end_of_file};
 use node_config::{Problems, data_dir};
-use node_server::lifecycle::{AssembleError, chain};
+use node_server::lifecycle::AssembleError;
 use node_server::peers::{AdminCredentials, AdminFiles, dial_as_admin};
 
 use crate::{AdminError, FAILED, UNAVAILABLE};

@@ -5,7 +5,7 @@ use std::io::IsTerminal;
 use api_admin::proto::{ControlJobRequest, Garbage, Hold, Job, JobAction, ListJobsRequest};
 use api_admin::{AdminConnection, CallError};
 use clap::{Args, Subcommand};
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 
 use crate::kept_replicas::{Sweep, announce, warn_of_plaintext};
 use crate::show::UNKNOWN;

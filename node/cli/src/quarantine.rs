@@ -3,7 +3,7 @@
 use api_admin::AdminConnection;
 use api_admin::proto::{EndQuarantineRequest, ListQuarantinesRequest, Quarantine};
 use clap::{Args, Subcommand};
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 
 use crate::kept_replicas::{Sweep, announce};
 use crate::table::{moment, span, table, text};

@@ -8,7 +8,7 @@ use api_admin::proto::{
     SettingsApplied, StoredShard, Token,
 };
 use comfy_table::Table;
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 
 use crate::output;
 pub(crate) use crate::table::UNKNOWN;

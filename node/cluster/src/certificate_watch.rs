@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use node_common::findings::Code;
 use node_config::NodeConfig;
-use node_server::peers::PeerTls;
+use node_config::tls::credentials::PeerTls;
 use node_storage::jobs::{BackgroundTask, LocalNodeStatus, StepError, next_tick};
 
 use crate::replacement::Held;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use node_config::ClusterConfig;
+use node_config::tls::credentials::PeerTls;
 use node_server::lifecycle::AssembleError;
-use node_server::peers::{Dialer, PeerTls};
+use node_server::peers::Dialer;
 use raft::{Admission, Peering};
 use raft_types::NodeName;
 use tokio::sync::{mpsc, watch};

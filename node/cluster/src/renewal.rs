@@ -6,10 +6,12 @@
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use node_common::chain;
 use node_config::ClusterConfig;
 use node_config::tls::RENEWAL_PROTOCOL;
-use node_server::lifecycle::{AssembleError, chain};
-use node_server::peers::{PeerCall, PeerTls};
+use node_config::tls::credentials::PeerTls;
+use node_server::lifecycle::AssembleError;
+use node_server::peers::PeerCall;
 use node_server::pki::{Authority, Existing, write_file};
 use raft_time::ExponentialBackoff;
 use raft_types::MillisUtc;
@@ -134,7 +136,7 @@ impl Renewal {
             // An unusable file would keep the node from starting, so the certificate is checked under another name.
             let trial = file.with_extension("new");
             write_file(&trial, &pem, 0o644, Existing::Replace)?;
-            PeerTls::load(node_server::peers::PeerFiles {
+            PeerTls::load(node_config::tls::credentials::PeerFiles {
                 cert_file: trial.clone(),
                 ..self.cluster.tls.clone()
             })?;

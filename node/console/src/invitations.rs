@@ -4,7 +4,7 @@ use api_admin::proto::{InviteMachineRequest, NodeStatus, RevokeTokenRequest};
 use maud::{Markup, html};
 use node_common::human::{moment, span};
 use node_config::parse_duration;
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 
 use crate::calls;
 use crate::context::ConsoleContext;

@@ -19,8 +19,7 @@ use node_identity::grants::{oidc_settings, people};
 use node_identity::oidc::{Identity, Login, OidcError};
 use node_server::lifecycle::ConsoleClient;
 use node_storage::objects::{AccessPolicy, SessionRequest, WebIdentity};
-use raft::{Clock, SystemClock};
-use raft_time::WallTime;
+use raft_time::{Clock, SystemClock, WallTime};
 use raft_types::MillisUtc;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! The expiry of an access key, as people type it.
 
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 
 /// Parses a duration from now, a date (its start in UTC) or an RFC 3339 time into milliseconds since 1970.
 pub fn parse_expiry(text: &str) -> Result<u64, &'static str> {

@@ -6,7 +6,8 @@
 
 use std::error::Error;
 
-use node_server::lifecycle::{AssembleError, Failure, chain};
+use node_common::{Failure, chain};
+use node_server::lifecycle::AssembleError;
 use raft::{FatalCause, OpenSessionError};
 
 /// Classifies a fatal error of the metadata store.

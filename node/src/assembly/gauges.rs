@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node_common::findings::Code;
-use node_server::telemetry::names;
+use node_common::names;
 use node_storage::jobs::{JobId, LocalNodeStatus};
 use node_storage::keys::BucketKeys;
 use node_storage::metadata::Metadata;
 use node_storage::objects::BodyBudget;
 use node_storage::replicas::Backends;
-use raft::{Clock, SystemClock};
 use raft_machine::{Fault, ReadTables, queries};
+use raft_time::{Clock, SystemClock};
 use raft_types::BackendId;
 use raft_types::records::{BackendState, WorkKind};
 use tokio::task::JoinHandle;

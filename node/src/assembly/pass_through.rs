@@ -15,13 +15,12 @@ use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
 use node_backend::s3::{AccessKey, Account};
+use node_common::Failure;
 use node_config::{AccountConfig, ClusterSettings, Config, PassThroughConfig};
 use node_crypto::envelope::EnvelopeKeys;
 use node_identity::grants::Grants;
 use node_proxy::{Encrypting, EncryptionOptions, Upstream};
-use node_server::lifecycle::{
-    Assemble, AssembleError, Assembled, Failure, Lifecycle, Readiness, ReconfigureError,
-};
+use node_server::lifecycle::{Assemble, AssembleError, Assembled, Lifecycle, Readiness, ReconfigureError};
 use node_storage::objects::{AccessPolicy, Gateway};
 use parking_lot::RwLock;
 use raft_machine::queries;

@@ -11,9 +11,10 @@ use node_admin::Administrator;
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::existing_cluster::ExistingClusterCheck;
 use node_cluster::joining;
+use node_common::Failure;
 use node_common::findings::{Code, Finding};
 use node_config::{Config, MetadataConfig, NodeConfig, protection};
-use node_server::lifecycle::{AssembleError, Failure};
+use node_server::lifecycle::AssembleError;
 use node_storage::metadata::Metadata;
 use node_storage::replicas::Backends;
 use raft::{

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use node_server::telemetry::names;
+use node_common::names;
 use node_storage::jobs::{BackgroundTask, BackgroundTasks, StepError};
 use node_storage::metadata::Metadata;
 use tokio::sync::watch;

@@ -20,10 +20,11 @@ use node_cluster::settings::adopted::Adopted;
 use node_cluster::settings::agreement::Agreed;
 use node_cluster::settings::logins;
 use node_cluster::settings::managed::LoadedConfig;
+use node_common::Failure;
 use node_common::findings::Code;
 use node_config::{ClusterSettings, NodeConfig};
 use node_console::Console;
-use node_server::lifecycle::{ConsoleBody, ConsoleClient, Failure, Lifecycle, Readiness, ReconfigureError};
+use node_server::lifecycle::{ConsoleBody, ConsoleClient, Lifecycle, Readiness, ReconfigureError};
 use node_storage::jobs::{BackgroundTasks, Jobs, LocalNodeStatus};
 use node_storage::keys::BucketKeys;
 use node_storage::metadata::Metadata;
@@ -133,7 +134,7 @@ impl RunningNode {
             let outcome = timeout(BACKUP_LIMIT, shipper.finish().boxed()).await;
             if let Err(error) = outcome.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 tracing::warn!(
-                    error = node_server::lifecycle::chain(&*error),
+                    error = node_common::chain(&*error),
                     "the last changes may not be backed up until the cluster runs again"
                 );
             }

@@ -425,7 +425,7 @@ fn print_line(text: &str) -> Result<(), CommandError> {
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;
-    use node_server::lifecycle::Failure;
+    use node_common::Failure;
 
     use super::*;
 

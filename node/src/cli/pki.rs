@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use node_config::is_host_name;
-use node_server::peers::AdminName;
+use node_config::tls::identity::AdminName;
 use node_server::pki::{Existing, Folder, Order, PkiError, Subject};
 use raft_types::NodeName;
 use raft_types::records::AdminRole;

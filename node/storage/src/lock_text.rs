@@ -1,7 +1,7 @@
 //! Describes Object Lock in reports.
 
 use node_common::human::moment;
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 use raft_types::records::{BucketLock, ObjectRecord};
 
 /// What a transfer locks in a bucket with Object Lock.

@@ -4,13 +4,13 @@ use std::io::Read;
 
 use openraft::EntryPayload;
 use raft_machine::apply::{RecoveryStep, Revocation};
+use raft_time::{Clock, SystemClock};
 use raft_types::commands::{Adopt, BeginRebuild};
 use raft_types::{Envelope, MillisUtc, Outcome, Proposal as Command, Record, Released};
 
 use super::scratch::Scratch;
 use super::stage::{Begun, Stage};
 use super::{Beginning, NewLife};
-use crate::clock::{Clock, SystemClock};
 use crate::consensus::{Entry, LogId, Proposal, log_id, term_of};
 use crate::copy;
 use crate::error::Error;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use openraft::EntryPayload;
 use raft_machine::queries;
+use raft_time::SystemClock;
 use raft_types::{ClusterId, Incarnation, NodeName};
 use tokio::sync::watch;
 
-use crate::clock::SystemClock;
 use crate::consensus::{Membership, members_of, term_of};
 use crate::directory::Phase;
 use crate::error::Error;

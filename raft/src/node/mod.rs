@@ -15,11 +15,12 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use raft_machine::queries;
+use raft_time::Clock;
 use raft_types::{ClusterId, DiskId, NodeId, NodeName};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::clock::{Clock, ComparedClock, PeerClocks, Stamper};
+use crate::clock::{ComparedClock, PeerClocks, Stamper};
 use crate::compaction::CompactionLimits;
 use crate::directory::{Identity, Phase};
 use crate::error::Error;

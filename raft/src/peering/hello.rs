@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use raft_time::Clock;
 use raft_types::{
     ClusterId, DiskId, EncryptionDomain, FeatureLevel, Incarnation, IncarnationCounter, JoinToken, NodeName,
 };
 
-use crate::clock::Clock;
 use crate::directory::{Founder, Membership};
 use crate::network::address_book::{AddressBook, Source};
 use crate::network::wire::{self, Malformed};

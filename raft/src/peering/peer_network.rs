@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
+use raft_time::Clock;
 use raft_types::{JoinToken, MillisUtc, NodeId, NodeName};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -14,7 +15,7 @@ use super::joining::Admission;
 use super::member::Member;
 use super::server::PeerService;
 use super::{Join, Witness};
-use crate::clock::{Clock, PeerClocks};
+use crate::clock::PeerClocks;
 use crate::directory::Membership;
 use crate::handle::MetadataHandle;
 use crate::health::Health;

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft::{
-    BarrierError, CompactionLimits, Condition, Error, ExecuteError, FakeClock, Fatal, Node, NodeOptions,
-    OpenOptions, ProposeError, Role, Session, SessionOptions, Store, View,
+    BarrierError, CompactionLimits, Condition, Error, ExecuteError, Fatal, Node, NodeOptions, OpenOptions,
+    ProposeError, Role, Session, SessionOptions, Store, View,
 };
 use raft_machine::{Effect, queries};
+use raft_time::FakeClock;
 use raft_types::commands::{CreateBucket, SetVersioning};
 use raft_types::records::Versioning;
 use raft_types::{BucketId, BucketName, Command, Digest, MillisUtc, NodeName, Outcome, PrincipalName};

@@ -6,7 +6,7 @@
 use std::error::Error as _;
 use std::sync::Arc;
 
-use node_server::lifecycle::chain;
+use node_common::chain;
 use raft::ExecuteError;
 use raft_machine::Fault;
 use tonic::{Code, Status};

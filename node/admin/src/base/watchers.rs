@@ -13,7 +13,7 @@ use api_s3::s3::{Ending, RequestDetails, RequestObserver, RequestRecord};
 use node_common::audit;
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 use raft_trace::timings::{Cause, Timings};
 use tokio::time::Instant;
 

@@ -16,8 +16,8 @@ use node_cluster::attachment::trial::{
 };
 use node_cluster::enrollment::directory::Directory;
 use node_cluster::enrollment::disks::label;
+use node_common::chain;
 use node_config::{BackendKind, BackendSettings, ClusterSettings, SettingChange};
-use node_server::lifecycle::chain;
 use node_storage::replicas::AttachError;
 use raft_machine::queries;
 use raft_types::records::{BackendState, Counts, Resource};

@@ -8,8 +8,8 @@ use api_admin::proto::{
 use node_common::AutomationSettings;
 use node_storage::jobs::{Expired, ExpiredItem, ExpiryScan};
 use node_storage::metadata::ExpiryTime;
-use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
+use raft_time::{Clock, SystemClock};
 use raft_types::records::{BucketRecord, Versioning};
 use raft_types::{BucketId, BucketName};
 use tonic::{Request, Response, Status};

@@ -3,8 +3,8 @@
 use api_admin::proto::{Drain, Hold};
 use node_planner::remaining_time;
 use node_storage::jobs::JobId;
-use raft::{Clock, SystemClock};
 use raft_machine::{Fault, ReadTables, queries};
+use raft_time::{Clock, SystemClock};
 
 use crate::base::error::Error;
 use crate::base::service::AdminService;

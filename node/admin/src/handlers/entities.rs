@@ -4,8 +4,8 @@ use api_admin::proto::{Entity, EntityGrant, EntityName, EntityText};
 use api_s3::documents::{Policy, SessionPolicy};
 use node_config::OidcSettings;
 use node_identity::grants::teams::check_cost;
-use raft::{Clock, SystemClock};
 use raft_machine::{queries, teams};
+use raft_time::{Clock, SystemClock};
 use raft_types::teams::{EntityKey, EntityKind, EntityRecord, NamedText, PutEntity};
 use raft_types::{Command, Feature, Outcome, Rejection};
 

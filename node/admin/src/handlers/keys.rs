@@ -10,9 +10,8 @@ use api_admin::proto::{
 };
 use node_cluster::backup::position::Position;
 use node_cluster::replacement::dropped;
-use node_common::audit;
+use node_common::{audit, chain};
 use node_config::BackupConfig;
-use node_server::lifecycle::chain;
 use node_storage::jobs::{JobId, Progress};
 use node_storage::keys::{BucketKeyState, BucketKeys, KeysError, Rotation};
 use node_storage::node_report::{About, LIVE_WITHIN};

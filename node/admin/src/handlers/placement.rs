@@ -10,7 +10,7 @@ use api_admin::proto::{
 use node_backend::listing::MAX_DELETE_BATCH;
 use node_common::audit;
 use node_common::findings::{Code, Finding};
-use node_config::RoutingStrategy;
+use node_planner::RoutingStrategy;
 use node_storage::jobs::{JobId, Progress, RebalancePlan};
 use node_storage::replicas::{Backends, Depth, Verification};
 use raft::View;

@@ -5,8 +5,7 @@ use std::time::Duration;
 use api_admin::AdminCaller;
 use api_admin::proto::Probe;
 use node_backend::capabilities::{CreateSupport, ListOrder};
-use node_common::audit;
-use node_server::lifecycle::chain;
+use node_common::{audit, chain};
 
 use crate::base::error::Error;
 use crate::base::service::{AdminService, backend_named, name_of};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use node_server::lifecycle::chain;
+use node_common::chain;
 use node_storage::replicas::AttachedBackend;
 use raft_machine::{ReadTables, queries};
 use raft_types::commands::MarkSuspect;

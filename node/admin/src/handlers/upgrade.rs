@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use api_admin::AdminCaller;
 use api_admin::proto::{LevelFeature, NodeLevels, Upgrade};
-use node_common::audit;
+use node_common::{audit, chain};
 use node_config::protection;
-use node_server::lifecycle::chain;
 use node_storage::node_report::NodeReport;
 use raft_machine::queries;
 use raft_types::commands::RaiseFeatureLevel;

@@ -10,11 +10,11 @@ use api_admin::proto::{
 };
 use node_common::allowance::{Allowance, Consumption};
 use node_common::findings::{Code, Finding, sentences};
-use node_config::{Billing, Budget, BudgetSettings};
+use node_common::{Billing, Budget, BudgetSettings};
 use node_storage::node_report::{ACTIVITY_INTERVAL_MS, ACTIVITY_INTERVALS};
 use node_storage::replicas::StoragePolicy;
-use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
+use raft_time::{Clock, SystemClock};
 use raft_types::Feature;
 use raft_types::records::{BackendState, Counts, Limit, Resource, Subject, UsageRecord};
 use tonic::{Request, Response, Status};

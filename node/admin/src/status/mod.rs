@@ -20,8 +20,9 @@ use node_common::human::{bytes, counted, span};
 use node_storage::jobs::JobId;
 use node_storage::node_report::{About, Drift};
 use node_storage::replicas::markers::ConflictState;
-use raft::{Clock, Leadership, Member, MemberRole, Overview, SystemClock, TOLERANCE, View};
+use raft::{Leadership, Member, MemberRole, Overview, TOLERANCE, View};
 use raft_machine::queries;
+use raft_time::{Clock, SystemClock};
 use raft_types::records::{BackendRecord, BackendState, Identity, NodeRecord, VoteWish};
 use raft_types::{BackendId, NodeId};
 

@@ -8,7 +8,7 @@ use api_admin::proto::BudgetForecast;
 use node_cluster::renewal::RENEW_WITHIN;
 use node_common::findings::Code;
 use node_common::names;
-use node_server::peers::PeerTls;
+use node_config::tls::credentials::PeerTls;
 use node_server::pki::Authority;
 use node_storage::jobs::{BackgroundTask, BackgroundTasks, StepError, next_tick};
 use rustls::pki_types::UnixTime;

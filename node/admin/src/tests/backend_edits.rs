@@ -202,7 +202,7 @@ async fn reset_of_the_usage_needs_consent() {
     let now = world.metadata.agreed_now().0;
     let late = file("backends: [{name: a, type: memory, billing_day: 31}]");
     let billing = &late.budgets.values().next().unwrap().billing;
-    let resets = billing.month_at(now) != node_config::Billing::default().month_at(now);
+    let resets = billing.month_at(now) != node_common::Billing::default().month_at(now);
 
     let before = revision(&admin).await;
     let mut change = edit("memory-1", "billing_day=31");

@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use node_backend::disk::{DiskServer, RemoteDisk};
 use node_backend::s3::ProviderClass;
+use node_config::tls::credentials::PeerTls;
 use node_config::tls::{DISK_PROTOCOL, TlsError, WORK_PROTOCOL};
 use node_config::{BackendKind, BackendSecrets, BackendSettings, ClusterSettings, Config, NO_NODE};
-use node_server::peers::{Dialer, PeerTls};
+use node_server::peers::Dialer;
 use node_storage::jobs::RemoteWorkers;
 use parking_lot::Mutex;
 use raft::PeerStream;

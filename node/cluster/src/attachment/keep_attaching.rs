@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use node_backend::identity::{Found, Verdict};
 use node_backend::{BodyMemory, Class};
+use node_common::chain;
 use node_common::findings::Code;
 use node_config::{BackendKind, BackendSettings, ClusterSettings};
-use node_server::lifecycle::chain;
 use node_storage::jobs::LocalNodeStatus;
 use node_storage::metadata::Metadata;
 use node_storage::replicas::{AttachError, Backends, was_removed};

@@ -93,9 +93,7 @@ pub fn likely_cause(kind: &BackendKind, error: &Error) -> Option<String> {
     let is_virtual = options.addressing == Addressing::VirtualHost && !is_address;
     match (error.operation(), error.kind()) {
         // The error for a refused storage class already names `provider_class`.
-        (Operation::Put, ErrorKind::Denied)
-            if !node_server::lifecycle::chain(error).contains("InvalidStorageClass") =>
-        {
+        (Operation::Put, ErrorKind::Denied) if !node_common::chain(error).contains("InvalidStorageClass") => {
             Some("reads work but writes do not, so the access key may be read-only".to_owned())
         }
         (Operation::Get | Operation::List, _) if is_virtual && is_misaddressed(error) => Some(format!(
@@ -109,7 +107,7 @@ pub fn likely_cause(kind: &BackendKind, error: &Error) -> Option<String> {
 
 /// A provider without virtual hosts is unreachable under that name, or takes the key's first segment for the bucket.
 fn is_misaddressed(error: &Error) -> bool {
-    let text = node_server::lifecycle::chain(error);
+    let text = node_common::chain(error);
     error.is_unsent()
         || ["NoSuchBucket", "InvalidBucketName"]
             .iter()

@@ -16,8 +16,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use node_backend::{Backend, BackendKey, ByteRange, GetOptions, KeyPrefix, ListRequest, Listing, Target};
+use node_common::chain;
 use node_crypto::ClusterSecret;
-use node_server::lifecycle::{AssembleError as Error, chain};
+use node_server::lifecycle::AssembleError as Error;
 
 use super::InvalidBackup;
 use super::open::{Continuation, verify_file};

@@ -5,10 +5,11 @@ use std::cmp::Reverse;
 use std::io::{Read, Write};
 use std::sync::Arc;
 
+use node_common::chain;
 use node_config::{Config, NodeConfig};
 use node_crypto::ClusterSecret;
 use node_identity::secret;
-use node_server::lifecycle::{AssembleError as Error, chain};
+use node_server::lifecycle::AssembleError as Error;
 use node_storage::replicas::markers::Conflict;
 use raft::{RollForward, Store};
 use raft_machine::queries;

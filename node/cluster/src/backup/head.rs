@@ -3,8 +3,8 @@
 
 use futures_util::future::join_all;
 use node_backend::{Backend, KeyPrefix};
+use node_common::chain;
 use node_crypto::Crc64Nvme;
-use node_server::lifecycle::chain;
 
 use super::archive::{self, Name};
 use super::position::Position;

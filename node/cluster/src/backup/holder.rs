@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use node_backend::listing::MAX_DELETE_BATCH;
 use node_backend::{KeyPrefix, Listing, Target, TargetKind};
-use node_server::lifecycle::{AssembleError as Error, chain};
+use node_common::chain;
+use node_server::lifecycle::AssembleError as Error;
 use node_storage::replicas::AttachedBackend;
 use raft_types::ClusterId;
 

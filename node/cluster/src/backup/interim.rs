@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use node_backend::Target;
-use node_server::lifecycle::{AssembleError as Error, chain};
+use node_common::chain;
+use node_server::lifecycle::AssembleError as Error;
 use node_storage::replicas::AttachedBackend;
 use raft_machine::{Fault, queries};
 use raft_time::Age as _;

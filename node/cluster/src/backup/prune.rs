@@ -5,7 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use node_server::lifecycle::{AssembleError as Error, chain};
+use node_common::chain;
+use node_server::lifecycle::AssembleError as Error;
 use node_storage::replicas::BackupSizes;
 use raft_machine::{Fault, RecoveryHold};
 use raft_time::Age as _;

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use node_server::lifecycle::{AssembleError as Error, chain};
+use node_common::chain;
+use node_server::lifecycle::AssembleError as Error;
 use node_storage::jobs::RestoreFloor;
 use raft_machine::{RecoveryHold, queries};
 use raft_time::Age as _;

@@ -7,7 +7,8 @@ use std::time::Duration;
 use node_backend::fs::{FsBackend, FsOptions, RootPolicy};
 use node_backend::identity::{Found, read_identity};
 use node_backend::{KeyPrefix, file_system};
-use node_server::lifecycle::{AssembleError as Error, chain};
+use node_common::chain;
+use node_server::lifecycle::AssembleError as Error;
 use serde::{Deserialize, Serialize};
 
 use super::disks;

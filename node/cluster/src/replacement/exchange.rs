@@ -1,8 +1,9 @@
 //! Passes new keys between nodes over the peer port.
 
+use node_common::chain;
 use node_config::tls::KEYS_PROTOCOL;
 use node_config::tls::shut_out::{digest, is_pinned, participant};
-use node_server::lifecycle::{AssembleError as Error, chain};
+use node_server::lifecycle::AssembleError as Error;
 use node_server::peers::PeerCall;
 use node_storage::metadata::Metadata;
 use raft_machine::secrets;

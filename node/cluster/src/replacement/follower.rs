@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_common::chain;
 use node_common::findings::Code;
 use node_config::NodeConfig;
 use node_crypto::ClusterSecret;
 use node_identity::master_keys;
-use node_server::lifecycle::{AssembleError as Error, chain};
+use node_server::lifecycle::AssembleError as Error;
 use node_storage::jobs::{BackgroundTask, LocalNodeStatus, StepError, next_tick};
 use node_storage::keys::BucketKeys;
 use node_storage::metadata::Metadata;

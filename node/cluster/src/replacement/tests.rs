@@ -1,10 +1,10 @@
 use node_config::MasterKeySource;
+use node_config::tls::credentials::{PeerFiles, PeerTls};
 use node_config::tls::shut_out::{
     digest, is_replaced, issuer_name, roots, served_certificate, without_replaced,
 };
 use node_crypto::keys::held::{MASTER, list};
 use node_crypto::{ClusterSecret, DomainId, Purpose};
-use node_server::peers::{PeerFiles, PeerTls};
 use node_server::pki::Subject;
 use raft_types::Digest;
 use raft_types::secrets::{Credential, Participant, Phase, Plan, Replacement, ReplacementKind};

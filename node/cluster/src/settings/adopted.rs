@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use node_common::chain;
 use node_common::findings::Code;
 use node_config::{ClusterSettings, Problems, SettingChange};
-use node_server::lifecycle::chain;
 use node_storage::jobs::{
     BackgroundTask, LocalNodeStatus, SettingsStatus, SharedSettingsStatus, StepError, next_tick,
 };

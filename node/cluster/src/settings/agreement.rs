@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use node_common::chain;
 use node_config::{ClusterSettings, Problems};
 use node_crypto::{ClusterSecret, Purpose, SealError};
 use node_identity::grants::names::NameError;
 use node_identity::grants::{Grants, names};
-use node_server::lifecycle::chain;
 use node_storage::metadata::Metadata;
 use node_storage::objects::{Granted, ReadGranted};
 use parking_lot::Mutex;

@@ -1,7 +1,7 @@
 //! A feature level refuses the policies and settings that its release cannot parse, and the next one accepts them.
 
+use node_common::chain;
 use node_config::Loader;
-use node_server::lifecycle::chain;
 use raft_types::commands::CreateBucket;
 use raft_types::{BucketName, Command, PrincipalName};
 

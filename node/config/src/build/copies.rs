@@ -1,9 +1,11 @@
 //! Replication and circuit breaker settings.
 
+use node_backend::breaker::BreakerSettings;
+use node_common::{ReplicationSettings, Shortage};
+
 use super::Diagnostics;
 use crate::schema::RootKeys;
 use crate::schema::storage::BreakerKeys;
-use crate::{BreakerSettings, ReplicationSettings, Shortage};
 
 pub(super) fn replication(root: &RootKeys, findings: &mut Diagnostics) -> ReplicationSettings {
     let section = &root.replication;

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use node_common::UsageFlush;
 use raft_types::NodeName;
 
 use super::peers::{self, LocalNode};
@@ -16,7 +17,7 @@ use crate::tls::TlsFile;
 use crate::tls::listener as tls;
 use crate::{
     ConsoleConfig, ListenAddr, LoggingConfig, MetadataConfig, MetricsConfig, NodeConfig, RequestLabels,
-    RequestLimits, Secret, ServerConfig, TlsConfig, TracingConfig, UsageFlush, WebsiteConfig,
+    RequestLimits, Secret, ServerConfig, TlsConfig, TracingConfig, WebsiteConfig,
 };
 
 const MIN_TOKEN_LENGTH: usize = 16;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use node_common::Shortage;
 use raft_types::BackendName;
 
 use super::budgets::{PriceKeys, RequestLimitKeys};
@@ -11,7 +12,7 @@ use crate::schema::field::{FieldType, List};
 use crate::values::backend_secrets::CredentialSource;
 use crate::values::provider::Provider;
 use crate::values::storage::BackendType;
-use crate::{BackendKind, EncryptionMode, Secret, Sharing, Shortage};
+use crate::{BackendKind, EncryptionMode, Secret, Sharing};
 
 const S3_ONLY: &str = "applies only to backends of type s3";
 

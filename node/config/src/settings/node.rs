@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use node_common::UsageFlush;
 use raft_types::NodeName;
 
 use crate::settings::master_key::{MasterKeySource, VaultConfig};
 use crate::values::backend_secrets::BackendSecrets;
 use crate::values::forms::ListenAddr;
 use crate::{
-    ClusterConfig, ConsoleConfig, LoggingConfig, MetadataConfig, RequestLimits, ServerConfig, UsageFlush,
-    WebsiteConfig,
+    ClusterConfig, ConsoleConfig, LoggingConfig, MetadataConfig, RequestLimits, ServerConfig, WebsiteConfig,
 };
 
 /// First path segments that the S3 listener reserves for its own endpoints.

@@ -6,7 +6,7 @@ use api_s3::port::{BucketName, Error};
 use maud::{Markup, html};
 use node_common::human::{moment, span};
 use node_storage::objects::DeliveryStatus;
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 
 use super::fields::{add_or_replace, is_plain, plain, position};
 use super::{BucketView, Editor, not_set};

@@ -5,7 +5,7 @@ use api_s3::port::BucketName;
 use maud::{Markup, html};
 use node_common::human::bytes;
 use node_storage::jobs::ExpiredItem;
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 
 use super::document::LIFECYCLE;
 use super::fields::number;

@@ -4,7 +4,7 @@ use api_s3::documents::{mode_name, parse_tag_header};
 use api_s3::port::Error;
 use jiff::Timestamp;
 use maud::{Markup, html};
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 use raft_types::MillisUtc;
 use raft_types::commands::{ObjectChange, TagSet};
 use raft_types::records::{MetadataPair, Retention, RetentionMode};

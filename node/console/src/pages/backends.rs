@@ -6,7 +6,7 @@ use api_admin::proto::{
 };
 use maud::{Markup, html};
 use node_common::human::{bytes, day, span};
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 
 use crate::charts::Chart;
 use crate::context::ConsoleContext;

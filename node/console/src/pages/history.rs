@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use node_common::human::{bytes, moment, span};
 use node_storage::objects::alias::snapshot_alias;
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 use raft_types::records::Action;
 
 use crate::calls;

@@ -6,7 +6,7 @@ use api_s3::port::{Encryption, Error, ListObjects, ListVersions, ObjectDetails, 
 use maud::{Markup, html};
 use node_admin::handlers::objects::shard_of;
 use node_common::human::{bytes, moment, printable};
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 use raft_types::commands::{ObjectChange, TagSet};
 use raft_types::records::{Action, MetadataPair, ObjectAttributes, Retention};
 use raft_types::{Record, reserved};

@@ -5,7 +5,7 @@ use http::StatusCode;
 use maud::{Markup, html};
 use node_common::human::{bytes, moment};
 use node_storage::objects::alias::{snapshot_alias, time_alias};
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 use raft_types::MillisUtc;
 use raft_types::history::SnapshotName;
 

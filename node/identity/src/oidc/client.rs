@@ -10,9 +10,10 @@ use http::{StatusCode, Uri};
 use http_body_util::{BodyExt, Full};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
+use node_common::chain;
 use node_common::https::{self, Trust};
 use node_config::IssuerSettings;
-use node_server::lifecycle::{AssembleError, chain};
+use node_server::lifecycle::AssembleError;
 use serde_json::Value;
 
 use super::OidcError;

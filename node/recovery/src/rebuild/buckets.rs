@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use node_common::chain;
 use node_config::OPERATOR;
 use node_crypto::keys::{BucketEntry, KeyState, Keyring, KeyringContents, Versioning as StoredVersioning};
-use node_server::lifecycle::chain;
 use node_storage::keys::{KeyInventory, WrappedBucketKey, deleted_bucket_name, read_contents};
 use raft_machine::{Fault, ReadTables, history, queries};
 use raft_types::commands::{Adopt, AdoptBucket};

@@ -6,8 +6,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use node_common::chain;
 use node_crypto::keys::{KeyEntry, Keyring, KeyringContents};
-use node_server::lifecycle::chain;
 use node_storage::keys::WrappedBucketKey;
 use raft::View;
 use raft_machine::{Fault, named_keys, queries};

@@ -3,9 +3,9 @@
 use std::io::Read;
 
 use node_cluster::settings::{agreement as settings, storage_policy};
+use node_common::chain;
 use node_config::Config;
 use node_crypto::keys::KeyringContents;
-use node_server::lifecycle::chain;
 use raft::{Store, View};
 use raft_types::BackendName;
 use raft_types::records::SettingsRecord;

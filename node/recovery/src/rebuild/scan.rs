@@ -2,12 +2,12 @@
 
 use futures_util::{StreamExt, stream};
 use node_backend::BackendKey;
+use node_common::chain;
 use node_config::EncryptionMode;
 use node_crypto::footer::Footer;
 use node_crypto::frame::Protection;
 use node_crypto::keys::Keyring;
 use node_crypto::shard::ShardTrailer;
-use node_server::lifecycle::chain;
 use node_storage::keys::deleted_bucket_name;
 use node_storage::replicas::StoragePolicy;
 use raft_machine::{history, queries};

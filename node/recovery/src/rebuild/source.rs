@@ -11,8 +11,8 @@ use node_backend::{
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::open;
 use node_cluster::body_memory;
+use node_common::chain;
 use node_config::{BackendSettings, Config, NO_NODE};
-use node_server::lifecycle::chain;
 use raft::memory::MemoryLimit;
 use raft_time::ExponentialBackoff;
 use raft_types::commands::{Adopt, AdoptBackend, AttachBackend};

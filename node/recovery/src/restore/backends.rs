@@ -2,8 +2,8 @@
 
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::settings::agreement;
+use node_common::chain;
 use node_config::{BackendSecrets, Config};
-use node_server::lifecycle::chain;
 use raft_machine::queries;
 
 use super::Report;

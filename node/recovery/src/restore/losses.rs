@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use node_common::chain;
 use node_config::Config;
 use node_crypto::keys::Keyring;
 use node_planner::repair::may_salvage;
-use node_server::lifecycle::chain;
 use node_storage::keys::KeyInventory;
 use node_storage::lock_text::lock_of;
 use node_storage::rows;

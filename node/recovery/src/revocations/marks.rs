@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use node_cluster::replacement::{Held, exposed_in, marks};
 use node_config::NodeConfig;
 use node_config::tls::shut_out::FENCE;
-use raft::{Clock, SystemClock};
 use raft_machine::apply::{RecoveryStep, Revocation};
+use raft_time::{Clock, SystemClock};
 use raft_types::Feature;
 use raft_types::secrets::{RevokedKey, RevokedRecord};
 

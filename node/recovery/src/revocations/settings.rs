@@ -6,9 +6,9 @@
 //! A bucket's policy is *declared* if the settings define it, so that only a change of the settings can change it.
 
 use node_cluster::settings::{agreement, role_stamps};
+use node_common::chain;
 use node_config::{ClusterSettings, Problems};
 use node_crypto::{ClusterSecret, Purpose};
-use node_server::lifecycle::chain;
 use raft::View;
 use raft_machine::apply::Revocation;
 use raft_machine::{Fault, queries};

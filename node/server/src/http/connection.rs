@@ -11,6 +11,7 @@ use api_s3::port::TlsVersion;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use node_config::tls::listener::ReloadableTls;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -25,7 +26,6 @@ use super::request::{Peer, Shared, answer};
 use super::server::ServerOptions;
 use super::stalls::MonitoredSocket;
 use super::stream_stalls::StreamExecutor;
-use super::tls::ReloadableTls;
 use super::{BoxError, S3Surface};
 
 /// Read buffer size for request bodies: large enough to amortize system calls, and small enough that a thousand

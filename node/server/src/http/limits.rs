@@ -9,6 +9,7 @@ use api_s3::port::Connection;
 use governor::clock::Clock;
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 use http::{HeaderMap, Method};
+use node_common::names;
 use node_config::RequestLimits;
 use parking_lot::RwLock;
 use raft_trace::shares::Shares;
@@ -16,7 +17,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use super::client_address;
-use crate::telemetry::names;
 
 /// Clients that the rate limiter remembers, about 5 MB. If more than half of them are active, it starts afresh.
 const MAX_CLIENTS: usize = 100_000;

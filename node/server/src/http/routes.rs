@@ -14,13 +14,14 @@ use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::service::Service;
+use node_common::names;
 use node_config::{Config, NodeConfig, RequestLimits, RootAnswer};
 
 use super::admin_api::{self, AdminApi};
 use super::health::Health;
 use super::limits::{Limits, Rejection};
 use crate::lifecycle::{ConsoleBody, ConsoleClient, Readiness};
-use crate::telemetry::{Metrics, names};
+use crate::telemetry::Metrics;
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");

@@ -7,7 +7,9 @@ use std::time::Duration;
 use api_s3::s3::RequestIds;
 use http::Method;
 use metrics::{Counter, Gauge};
+use node_common::names;
 use node_config::ServerConfig;
+use node_config::tls::listener::ReloadableTls;
 use raft_trace::shares::Shares;
 use tokio::net::TcpStream;
 use tokio::sync::{SetOnce, watch};
@@ -21,9 +23,7 @@ use super::bind::Listener;
 use super::phase::{EVICTION_INTERVAL, Phase, Phases};
 use super::request::Shared;
 use super::routes::Routes;
-use super::tls::ReloadableTls;
 use super::{S3Surface, connection};
-use crate::telemetry::names;
 
 /// Caps `server.max_header_bytes`, because each connection can buffer that much before it is authenticated.
 const MAX_HEADER_BYTES: usize = 2 << 20;

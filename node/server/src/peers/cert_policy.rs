@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api_admin::{AdminCaller, CallerStream, CredentialKind};
+use node_common::names;
 use node_config::tls::credentials::Credentials;
 use node_config::tls::identity::{Identity, IdentityError};
 use raft::PeerStream;
@@ -11,7 +12,6 @@ use tokio_rustls::server::TlsStream;
 
 use super::accepted::Accepted;
 use super::socket::WRITE_BUFFER;
-use crate::telemetry::names;
 
 /// Accepts client certificates of one role and rejects all others, even from the same CA.
 pub trait CertPolicy: Send + 'static {

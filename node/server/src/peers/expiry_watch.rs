@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_config::tls::credentials::PeerTls;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, interval_at};
-
-use super::PeerTls;
 
 /// Interval between expiry checks.
 const LOOK_EVERY: Duration = Duration::from_secs(12 * 3600);

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use node_common::names;
 use node_config::tls::credentials::PeerTls;
 use node_config::tls::shut_out::Fence;
 use tokio::net::{TcpListener, TcpStream};
@@ -19,7 +20,6 @@ use super::accepted::Accepted;
 use super::cert_policy::{CertPolicy, PeerCertPolicy};
 use super::socket;
 use crate::http::{BackOff, Listener, is_connection_error};
-use crate::telemetry::names;
 
 /// Handshakes at a time. Nodes and admins of a cluster are few; the rest is room for those who mean no good.
 const MAX_HANDSHAKES: usize = 64;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use node_config::tls::PEER_HOST;
+use node_config::tls::identity::{AdminName, Identity};
 use node_config::tls::{TlsError, TlsFile, read_chain, read_key};
 use raft_types::NodeName;
 use rcgen::string::Ia5String;
@@ -18,7 +19,6 @@ use x509_parser::prelude::{FromDer, GeneralName, SubjectPublicKeyInfo};
 use zeroize::Zeroizing;
 
 use super::{PkiError, Validity};
-use crate::peers::{AdminName, Identity};
 
 /// Random bytes of a serial number: twice what guessing would need, and below the 20 that a certificate
 /// can hold.

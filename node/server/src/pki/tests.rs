@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use node_config::tls::credentials::{PeerFiles, PeerTls};
+use node_config::tls::identity::Identity;
 use node_crypto::{ClusterSecret, Purpose};
 use raft_types::NodeName;
 use rustls::pki_types::CertificateDer;
@@ -13,7 +15,6 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::*;
-use crate::peers::{Identity, PeerFiles, PeerTls};
 
 fn now() -> OffsetDateTime {
     OffsetDateTime::now_utc()

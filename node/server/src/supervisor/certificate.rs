@@ -6,12 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use node_config::TlsConfig;
 use node_config::tls::expiry::{Ending, end_of_file};
+use node_config::tls::listener::ReloadableTls;
 use node_config::tls::shut_out::served_certificate;
 use node_config::tls::{TlsError, TlsFile, read_chain};
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, UnixTime};
-
-use crate::http::tls::ReloadableTls;
 
 pub(super) struct ListenerCertificate {
     pub(super) tls: Arc<ReloadableTls>,

@@ -16,12 +16,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use node_common::{Failure, chain};
 use tokio::sync::SetOnce;
 use tokio::task::JoinHandle;
 use tokio::time::interval;
 
 use crate::http::{BindError, Drained, Health, Listener, NoSurface, Routes, Server, ServerOptions, bind};
-use crate::lifecycle::{Assemble, AssembleError, Assembled, Failure, chain};
+use crate::lifecycle::{Assemble, AssembleError, Assembled};
 use crate::telemetry::{Logs, Metrics, UPKEEP};
 use announce::{Announcer, Repeated};
 use certificate::ListenerCertificate;

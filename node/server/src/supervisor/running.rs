@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node_common::findings::Code;
+use node_common::{Failure, names};
 use node_config::{BackendSecrets, Effective, Loaded, TakesEffect};
 use tokio::time::{sleep, timeout};
 
@@ -13,8 +14,8 @@ use super::announce::Announcer;
 use super::certificate::ListenerCertificate;
 use super::signals::{Signal, Signals};
 use crate::http::Routes;
-use crate::lifecycle::{Failure, Lifecycle};
-use crate::telemetry::{Logs, names};
+use crate::lifecycle::Lifecycle;
+use crate::telemetry::Logs;
 
 /// Longest time that giving leadership away may take; without it the cluster elects anew.
 const PREPARE_LIMIT: Duration = Duration::from_secs(10);

@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use api_s3::s3::{ErrorCode, RequestRecord};
 use metrics::{Counter, counter, histogram};
+use node_common::names;
 use node_config::RequestLabels;
 use parking_lot::Mutex;
-
-use super::names;
 
 /// The label value beyond `metrics.max_label_sets`. Not a valid bucket name.
 const OTHER: &str = "(other)";

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use metrics::Unit;
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
+use node_common::names::{CATALOGUE, Kind};
 
-use super::names::{CATALOGUE, Kind};
 use super::process;
 
 /// How often recorded values are folded into their histograms. Between two of these every value
@@ -97,8 +97,9 @@ fn builder() -> Result<PrometheusBuilder, BuildError> {
 
 #[cfg(test)]
 mod tests {
+    use node_common::names;
+
     use super::*;
-    use crate::telemetry::names;
 
     #[test]
     fn series_without_labels_start_at_zero() {

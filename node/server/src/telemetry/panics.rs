@@ -4,7 +4,7 @@ use std::backtrace::Backtrace;
 use std::panic::{self, PanicHookInfo};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::names;
+use node_common::names;
 
 static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
 

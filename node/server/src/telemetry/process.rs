@@ -4,10 +4,9 @@ use std::fs;
 use std::time::UNIX_EPOCH;
 
 use metrics::gauge;
+use node_common::names;
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
-
-use super::names;
 
 /// Sets the gauges of the process. What cannot be read stays as it was.
 pub(super) fn observe() {

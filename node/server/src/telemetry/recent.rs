@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use api_admin::proto::{ListLogLinesRequest, LogLine};
 use parking_lot::Mutex;
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 use tracing::Level;
 
 const KEPT: usize = 2_000;

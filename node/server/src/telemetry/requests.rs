@@ -9,7 +9,7 @@ use api_s3::port::current::Operation;
 use api_s3::s3::{Ending, ErrorCode, RequestDetails, RequestObserver, RequestRecord};
 use http::{HeaderMap, Method, StatusCode};
 use metrics::{Counter, Histogram};
-use node_common::audit;
+use node_common::{audit, names};
 use node_config::RequestLabels;
 use opentelemetry::KeyValue;
 use opentelemetry::trace::{Status, TraceContextExt};
@@ -18,7 +18,6 @@ use tracing::Level;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
 use super::clients::ClientMetrics;
-use super::names;
 
 /// Where the lines of requests come from.
 pub(super) const ACCESS: &str = "holdfast::access";

@@ -7,8 +7,8 @@ use std::error::Error;
 use std::sync::mpsc as std_mpsc;
 use std::time::Duration;
 
-use node_common::chain;
 use node_common::https::{self, Trust};
+use node_common::{chain, names};
 use opentelemetry::trace::{Span as _, SpanId, SpanKind, TraceContextExt, TracerProvider};
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_http::hyper::HyperClient;
@@ -24,7 +24,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 use tonic::transport::{ClientTlsConfig, Endpoint};
 
-use super::names;
 use super::trace_settings::TraceSettings;
 
 /// A span takes about 1 KiB.

@@ -8,8 +8,8 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use node_config::Secret;
+use node_config::tls::identity::AdminName;
 use node_crypto::keys::create_key_file;
-use node_server::peers::AdminName;
 use node_server::pki;
 use node_server::pki::{Existing, Subject};
 use raft_types::NodeName;

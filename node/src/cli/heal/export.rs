@@ -5,11 +5,12 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use node_cluster::attachment::access::BackendAccess;
+use node_common::chain;
 use node_common::human::counted;
 use node_config::Config;
 use node_recovery::rebuild::keys_of;
 use node_recovery::rebuild::source::Source;
-use node_server::lifecycle::{AssembleError as Error, chain};
+use node_server::lifecycle::AssembleError as Error;
 use node_storage::replicas::{AttachedBackend, Backends, OfflineReader};
 use node_storage::rows;
 use raft::{Divergence, View};

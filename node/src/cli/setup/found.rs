@@ -15,7 +15,7 @@ use node_cluster::enrollment::{Member, disks, random};
 use node_cluster::renewal::DAYS;
 use node_config::SavedCluster;
 use node_config::protection::Protection;
-use node_server::peers::AdminName;
+use node_config::tls::identity::AdminName;
 use node_server::pki::{Authority, Subject};
 use serde_json::json;
 use sha2::{Digest, Sha256};

@@ -53,7 +53,8 @@ pub use transfer::{LOST_ORIGINAL, is_lost_original};
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::{Clock, PeerStream, SystemClock};
+use raft::PeerStream;
+use raft_time::{Clock, SystemClock};
 use raft_types::{ClusterId, Incarnation, MillisUtc};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;

@@ -109,7 +109,7 @@ impl Metadata {
     pub fn agreed_now(&self) -> MillisUtc {
         #[cfg(any(test, feature = "testing"))]
         if self.follows_system_clock {
-            return raft::Clock::now(&raft::SystemClock);
+            return raft_time::Clock::now(&raft_time::SystemClock);
         }
         self.handle.agreed_time()
     }

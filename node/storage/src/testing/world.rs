@@ -14,10 +14,11 @@ use node_crypto::EncryptionDisabled;
 use node_crypto::frame::ChunkSize;
 use node_crypto::keys::MasterKey;
 use raft::{
-    Beginning, Condition, FakeClock, Fatal, MetadataHandle, Node, NodeOptions, OpenOptions, Session,
-    SessionOptions, Store, View,
+    Beginning, Condition, Fatal, MetadataHandle, Node, NodeOptions, OpenOptions, Session, SessionOptions,
+    Store, View,
 };
 use raft_machine::queries;
+use raft_time::FakeClock;
 use raft_types::commands::SealSession;
 use raft_types::records::Identity;
 use raft_types::{BackendId, BackendName, Command, Incarnation, IncarnationCounter, NodeName, Outcome};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api_s3::s3::ErrorCode;
 use api_s3::s3::RequestRecord;
 use parking_lot::Mutex;
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 
 use crate::node_report::{ACTIVITY_INTERVAL_MS, ACTIVITY_INTERVALS, Activity};
 

@@ -268,7 +268,7 @@ async fn usage_is_reported_once_across_a_change_of_session() {
     let world = World::new().await;
     let (usage, month) = (
         world.attached.usage(),
-        node_common::Billing::default().month_at(raft::Clock::now(&raft::SystemClock).0),
+        node_common::Billing::default().month_at(raft_time::Clock::now(&raft_time::SystemClock).0),
     );
     let account = usage.account(&name(0));
     account

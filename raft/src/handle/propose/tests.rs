@@ -1,10 +1,11 @@
 use openraft::errors::ForwardToLeader;
 use openraft::raft::ClientWriteResponse;
 use parking_lot::Mutex;
+use raft_time::FakeClock;
 use raft_types::MillisUtc;
 
 use super::*;
-use crate::clock::{ComparedClock, FakeClock, PeerClocks};
+use crate::clock::{ComparedClock, PeerClocks};
 use crate::consensus::{Answers, Peer, log_id};
 
 fn queued(length: usize) -> Queued {

@@ -7,10 +7,11 @@ use std::time::Duration;
 use cluster_tests_kit::wait;
 use parking_lot::Mutex;
 use raft::{
-    Admission, Clock, CompactionLimits, FakeClock, Fatal, Join, MetadataHandle, Node, NodeOptions,
-    OpenOptions, Peering, Role, Session, SessionOptions, Store, SystemClock, Witness,
+    Admission, CompactionLimits, Fatal, Join, MetadataHandle, Node, NodeOptions, OpenOptions, Peering, Role,
+    Session, SessionOptions, Store, Witness,
 };
 use raft_machine::queries;
+use raft_time::{Clock, FakeClock, SystemClock};
 use raft_types::commands::CreateBucket;
 use raft_types::{
     BucketId, BucketName, Command, Digest, JoinToken, NodeId, NodeName, Outcome, PrincipalName,

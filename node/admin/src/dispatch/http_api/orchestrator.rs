@@ -14,7 +14,7 @@ use axum::extract::{Path, RawQuery};
 use axum::routing::{MethodRouter, delete, get, post, put};
 use bytes::Bytes;
 use http::StatusCode;
-use node_server::lifecycle::chain;
+use node_common::chain;
 use node_storage::jobs::JobId;
 use percent_encoding::percent_decode_str;
 use raft_time::Age as _;

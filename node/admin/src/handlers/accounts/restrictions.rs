@@ -4,7 +4,7 @@
 
 use api_s3::documents::{BucketDocuments, Ownership, PublicAccessBlock};
 use node_backend::plain::{BucketDocument as Document, PlainStore};
-use node_server::lifecycle::chain;
+use node_common::chain;
 use node_storage::objects::retried;
 use raft_machine::queries;
 use raft_types::BucketId;

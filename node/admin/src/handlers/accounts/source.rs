@@ -6,7 +6,7 @@ use std::sync::Arc;
 use api_admin::proto::ListRemoteBucketsRequest;
 use api_s3::documents::{BucketDocuments, Lifecycle, PublicAccessBlock, parse_lock, tags_document};
 use node_backend::plain::{BucketDocument as Document, PlainStore};
-use node_server::lifecycle::chain;
+use node_common::chain;
 use node_storage::objects::{Stores, retried};
 use raft_types::records::{BucketDocument, BucketDocumentKind, BucketLock, StorageClass, Versioning};
 use raft_types::{BackendName, limits};

@@ -9,10 +9,10 @@ use node_planner::repair::Goals;
 use node_storage::jobs::{ExpiryScan, goals};
 use node_storage::metadata::ExpiryTime;
 use node_storage::replicas::{Backends, StoragePolicy};
-use raft::{Clock, SystemClock, View};
+use raft::View;
 use raft_machine::Fault;
 use raft_machine::queries::{self, Lookup};
-use raft_time::Age as _;
+use raft_time::{Age as _, Clock, SystemClock};
 use raft_types::limits::BLOB_SIZE;
 use raft_types::records::{
     BlobRecord, BucketRecord, ClassCount, ClassSet, Content, ManifestRecord, ObjectRecord, StorageClass,

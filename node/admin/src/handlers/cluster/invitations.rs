@@ -14,10 +14,10 @@ use node_cluster::enrollment::channel::{Acceptor, MAX_HANDSHAKES, Secret, TIMEOU
 use node_cluster::enrollment::disks::DiskPlan;
 use node_cluster::enrollment::{Admitted, Member, Vacancy, disks};
 use node_cluster::settings::validator::unshared;
-use node_common::audit;
+use node_common::{audit, chain};
 use node_config::{BackendKind, BackendSettings, ClusterSettings};
 use node_crypto::Purpose;
-use node_server::lifecycle::{AssembleError, chain};
+use node_server::lifecycle::AssembleError;
 use raft_machine::queries;
 use raft_time::{WallTime, host};
 use raft_types::commands::{IssueToken, RetireNode, RevokeToken};

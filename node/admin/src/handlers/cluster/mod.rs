@@ -12,10 +12,10 @@ use api_admin::proto::{
     RecoveryKit, RecoveryKitReceipt, RetireMachineRequest, Retirement, VersionLocks,
 };
 use api_admin::{AdminCaller, CredentialKind, authenticated_caller};
-use node_common::audit;
+use node_common::{audit, chain};
 use node_config::ClusterConfig;
-use node_server::lifecycle::{AssembleError, chain};
-use node_server::peers::Identity;
+use node_config::tls::identity::Identity;
+use node_server::lifecycle::AssembleError;
 use node_server::pki::Authority;
 use raft_machine::secrets::is_revoked;
 use raft_types::secrets::Credential;

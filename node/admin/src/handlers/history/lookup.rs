@@ -2,8 +2,9 @@
 
 use node_common::human::moment;
 use node_storage::objects::UsableBucket;
-use raft::{Clock, SystemClock, View};
+use raft::View;
 use raft_machine::{history, queries};
+use raft_time::{Clock, SystemClock};
 use raft_types::history::{HistoryRecord, SnapshotName, SnapshotRecord};
 use raft_types::{BucketId, BucketName, Feature, MillisUtc, VersionId};
 

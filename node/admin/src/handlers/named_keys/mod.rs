@@ -11,8 +11,7 @@ use api_admin::proto::{
     CreateNamedKeyRequest, DestroyNamedKeyRequest, GrantNamedKeyRequest, ListNamedKeysRequest, NamedKey,
     NamedKeyList, NamedKeyReport, NamedKeyRequest,
 };
-use node_common::audit;
-use node_server::lifecycle::chain;
+use node_common::{audit, chain};
 use node_storage::keys::named::NamedKeyError;
 use raft::View;
 use raft_machine::named_keys;

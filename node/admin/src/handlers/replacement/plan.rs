@@ -2,7 +2,7 @@
 
 use api_admin::proto::{KeyReplacement, ReplaceKeysRequest, ReplacementMember};
 use node_cluster::replacement::{caught_up, probe};
-use node_server::lifecycle::chain;
+use node_common::chain;
 use raft_machine::queries;
 use raft_types::NodeName;
 use raft_types::secrets::{ChangeSecrets, Participant, Phase, Plan, Replacement, ReplacementKind};

@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use node_backend::s3::Endpoint;
 use node_common::audit;
 use node_crypto::Purpose;
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 use raft_types::history::MAX_WINDOW;
 use raft_types::pair::control::{ControlRequest, Join, SiteToken};
 use raft_types::pair::{PairRecord, PairState, SiteAddress};

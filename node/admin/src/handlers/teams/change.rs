@@ -4,7 +4,7 @@ use api_admin::proto::EntityChange;
 use api_s3::documents::SessionPolicy;
 use node_cluster::warnings;
 use node_identity::grants::teams::check_place;
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 use raft_types::teams::{EntityKind, EntityRecord, NamedText, PlaceGrant};
 
 use crate::base::error::Error;

@@ -3,8 +3,8 @@
 use api_admin::proto::{Transfer, TransferOptions, TransferStatus};
 use node_common::human::span;
 use node_storage::jobs::{HELD_AFTER_RECOVERY, JobId, holds_transfer};
-use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, RecoveryHold, queries};
+use raft_time::{Clock, SystemClock};
 use raft_types::keys::TransferKey;
 use raft_types::records::{Tally, TransferPhase, TransferRecord};
 

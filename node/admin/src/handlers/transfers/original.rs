@@ -3,7 +3,7 @@
 use api_admin::proto::ReplicaVerification;
 use node_backend::ByteRange;
 use node_backend::plain::PlainStore;
-use node_server::lifecycle::chain;
+use node_common::chain;
 use node_storage::objects::OriginalLocation;
 use raft_machine::ReadTables;
 use raft_types::records::{ObjectRecord, TransferSpec};

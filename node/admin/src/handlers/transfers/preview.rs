@@ -7,9 +7,9 @@ use node_backend::plain::{ScanPage, ScanQuery};
 use node_storage::jobs::ExpiryScan;
 use node_storage::metadata::ExpiryTime;
 use node_storage::objects::{copied_lock, retried};
-use raft::{Clock, SystemClock};
 use raft_machine::ReadTables;
 use raft_machine::queries::{self, ListEntry, ListQuery, ListStart};
+use raft_time::{Clock, SystemClock};
 use raft_types::BucketId;
 
 use super::plan::Plan;

@@ -9,8 +9,8 @@ use api_admin::proto::{
 use node_cluster::warnings;
 use node_config::OPERATOR;
 use node_crypto::Purpose;
-use raft::{Clock, SystemClock};
 use raft_machine::{ReadTables, queries};
+use raft_time::{Clock, SystemClock};
 use raft_types::records::{AccessKeyRecord, BucketDocument, BucketDocumentKind, UserRecord};
 use raft_types::teams::{EntityKind, NamedText};
 use raft_types::{BucketId, Feature, PrincipalName};

@@ -1,7 +1,7 @@
 //! The user as whom the other site of a replicated bucket signs. It has one key and no grants.
 
 use api_admin::proto::{ImportedKey, NewAccessKey};
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 use raft_types::PrincipalName;
 use raft_types::records::{AccessKeyRecord, UserRecord};
 

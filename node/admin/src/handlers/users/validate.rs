@@ -4,7 +4,7 @@ use api_admin::AdminCaller;
 use api_admin::proto::{CreateAccessKeyRequest, UserChange};
 use node_cluster::warnings;
 use node_config::{KeyScope, OPERATOR};
-use raft::{Clock, SystemClock};
+use raft_time::{Clock, SystemClock};
 use raft_types::records::{AccessKeyRecord, AdminRole, UserRecord};
 use raft_types::{BucketName, MillisUtc, PrincipalName};
 

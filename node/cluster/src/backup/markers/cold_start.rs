@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use node_backend::meter::cost;
 use node_backend::{ErrorKind, Operation};
-use node_server::lifecycle::chain;
+use node_common::chain;
 use node_storage::replicas::AttachedBackend;
 use node_storage::replicas::markers::{DeletionWait, MarkerError};
 use raft_machine::{Fault, queries};

@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use node_server::lifecycle::{AssembleError as Error, chain};
+use node_common::chain;
+use node_server::lifecycle::AssembleError as Error;
 use node_storage::jobs::{BackgroundTask, StepError, next_tick};
 use node_storage::replicas::markers::{Conflict, ConflictState, DeletionWait, Marker, MarkerError};
 use node_storage::replicas::{AttachedBackend, Backends};

@@ -8,8 +8,7 @@ use api_s3::documents::SessionPolicy;
 use api_s3::port::{Caller, SecretKey, Session, SessionError, SessionParent, UnixMillis};
 use node_crypto::ClusterSecret;
 use node_storage::objects::{AccessPolicy, SessionIssuer, SessionRequest, WebIdentity};
-use raft::{Clock, SystemClock};
-use raft_time::WallTime;
+use raft_time::{Clock, SystemClock, WallTime};
 use raft_types::MillisUtc;
 
 use super::Grants;

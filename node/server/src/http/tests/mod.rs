@@ -15,14 +15,15 @@ use std::time::Duration;
 use cluster_tests_kit::wait::{SOON, soon, until_true};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use node_common::Failure;
+use node_config::tls::listener::ReloadableTls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::SetOnce;
 
 use super::activity::IdleTimeouts;
-use super::tls::ReloadableTls;
 use super::{Health, Routes, Server, ServerOptions, bind};
-use crate::lifecycle::{Failure, Lifecycle, Readiness, ReconfigureError};
+use crate::lifecycle::{Lifecycle, Readiness, ReconfigureError};
 use crate::telemetry::Metrics;
 use node_config::{ClusterSettings, Config, Loader};
 use surface::TestSurface;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use api_admin::AdminConnection;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fastrand::Rng;
-use raft::{Clock, FakeClock};
+use raft_time::{Clock, FakeClock};
 use raft_types::MillisUtc;
 use serde_json::{Value, json};
 use tempfile::TempDir;

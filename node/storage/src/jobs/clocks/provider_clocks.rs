@@ -5,8 +5,8 @@
 
 use std::time::{Duration, Instant};
 
-use raft::{Clock as _, ClockVerdict, SystemClock, TOLERANCE};
-use raft_time::ExponentialBackoff;
+use raft::{ClockVerdict, TOLERANCE};
+use raft_time::{Clock as _, ExponentialBackoff, SystemClock};
 use raft_types::MillisUtc;
 
 use crate::clocks::clock_jumps::JumpDetector;

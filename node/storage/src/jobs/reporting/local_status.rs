@@ -10,8 +10,7 @@ use node_backend::space::{Reserve, Space};
 use node_common::findings::{Code, Finding};
 use node_common::names;
 use parking_lot::Mutex;
-use raft::{Clock, SystemClock};
-use raft_time::Age as _;
+use raft_time::{Age as _, Clock, SystemClock};
 use raft_types::FeatureLevel;
 
 use crate::disk_gauge::DiskGauge;

@@ -15,8 +15,9 @@ use node_config::{Config, Loader};
 use node_server::lifecycle::Lifecycle;
 use node_storage::jobs::Schedule;
 use node_storage::objects::Gateway;
-use raft::{Clock, FakeClock, View};
+use raft::View;
 use raft_machine::census::Census;
+use raft_time::{Clock, FakeClock};
 use raft_types::{Command, Outcome};
 use tokio::task::JoinHandle;
 
@@ -110,7 +111,7 @@ async fn assemble(config: Config, schedule: Schedule) -> Started {
     {
         running.backends.scale_extra_sizes(SIMULATED_MIB);
     }
-    started.map_err(|error| node_server::lifecycle::chain(&*error))
+    started.map_err(|error| node_common::chain(&*error))
 }
 
 impl Waiting {
@@ -364,7 +365,7 @@ impl Node {
     /// Why the cluster refuses the settings of a file.
     pub(super) fn refused_reload(&self, file: &Path) -> String {
         let Member { runtime, running, .. } = self.own();
-        node_server::lifecycle::chain(
+        node_common::chain(
             &runtime
                 .block_on(running.reconfigure(&load(file).cluster))
                 .unwrap_err(),

@@ -12,8 +12,8 @@ use api_s3::port::{
     BucketName, DeleteObject, ObjectGateway as _, ObjectMetadata, PutObject, RequestContext, Versioning,
     WriteConditions,
 };
-use raft::{Clock as _, SystemClock};
 use raft_machine::queries;
+use raft_time::{Clock as _, SystemClock};
 use raft_types::commands::{BucketTarget, ConfigureBucket};
 use raft_types::records::{BucketDocument, BucketDocumentKind, BucketLock, BucketRecord, ObjectAttributes};
 use raft_types::{BucketId, Command, Outcome};

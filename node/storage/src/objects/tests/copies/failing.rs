@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use node_backend::capabilities::ClockReading;
 use node_common::Shortage;
-use raft::{Clock as _, ClockVerdict};
+use raft::ClockVerdict;
+use raft_time::Clock as _;
 use raft_types::MillisUtc;
 
 use super::*;
