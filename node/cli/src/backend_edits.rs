@@ -247,9 +247,11 @@ impl SetArgs {
 impl KeyArgs {
     async fn edit(self, name: String) -> Result<BackendEdit, AdminError> {
         let secret = self.secret().await?;
-        let mut edit = BackendEdit::default();
-        edit.name = name;
-        edit.set = self.items();
+        let mut edit = BackendEdit {
+            name,
+            set: self.items(),
+            ..BackendEdit::default()
+        };
         edit.set
             .extend(secret.map(|secret| format!("secret_access_key={secret}")));
         Ok(edit)
@@ -382,10 +384,12 @@ fn show_edit(edited: &EditedBackend, verb: &str) -> String {
 impl UseArgs {
     async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         let mut client = BackendsClient::new(node.channel());
-        let mut selection = BackendSelection::default();
-        selection.backends = self.names;
-        selection.all = self.all;
-        selection.replication_factor = self.replication_factor;
+        let mut selection = BackendSelection {
+            backends: self.names,
+            all: self.all,
+            replication_factor: self.replication_factor,
+            ..BackendSelection::default()
+        };
         if self.dry_run || !self.yes {
             selection.dry_run = true;
             let preview = warnings::print(client.use_backends(selection.clone()).await?);
@@ -462,10 +466,11 @@ mod tests {
 
     #[test]
     fn limit_is_shown_in_bytes_too() {
-        let mut limit = BackendLimit::default();
-        limit.key = "quota_bytes".to_owned();
-        limit.amount = 10 << 30;
-        limit.unit = "bytes".to_owned();
+        let limit = BackendLimit {
+            key: "quota_bytes".to_owned(),
+            amount: 10 << 30,
+            unit: "bytes".to_owned(),
+        };
         let mut edited = EditedBackend::default();
         edited.limits.push(limit);
         assert_eq!(
@@ -476,9 +481,11 @@ mod tests {
 
     #[test]
     fn raised_factor_is_shown_with_its_size() {
-        let mut edited = EditedBackend::default();
-        edited.backend = "east".to_owned();
-        edited.second_replica_bytes = Some(10 << 30);
+        let edited = EditedBackend {
+            backend: "east".to_owned(),
+            second_replica_bytes: Some(10 << 30),
+            ..EditedBackend::default()
+        };
         let shown = show_edit(&edited, "added");
         assert!(
             shown.ends_with("copies 10 GiB to east; --keep-factor declines"),

@@ -165,8 +165,10 @@ impl Leaving {
             losses.len()
         );
         point_out_locks(node, &losses).await?;
-        let mut change = RedundancyChange::default();
-        change.without = Some(self.name.clone());
+        let change = RedundancyChange {
+            without: Some(self.name.clone()),
+            ..RedundancyChange::default()
+        };
         crate::classes::print_effect(node, change, &mut Vec::new()).await?;
         Ok(losses)
     }
@@ -278,10 +280,12 @@ async fn point_out_locks(node: &AdminConnection, losses: &[Loss]) -> Result<(), 
     for batch in losses.chunks(500) {
         let mut request = VersionLocks::default();
         request.versions.extend(batch.iter().cloned().filter_map(|loss| {
-            let mut named = VersionLock::default();
-            named.bucket = loss.bucket;
-            named.key = loss.key;
-            named.version = loss.version?;
+            let named = VersionLock {
+                bucket: loss.bucket,
+                key: loss.key,
+                version: loss.version?,
+                ..VersionLock::default()
+            };
             Some(named)
         }));
         let locked = ClusterClient::new(node.channel())

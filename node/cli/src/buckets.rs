@@ -60,9 +60,7 @@ impl BucketsCommand {
             Self::Show { bucket } => Box::pin(reach::show_bucket(node, bucket, form)).await,
             Self::Website(command) => Box::pin(command.at(node, form)).await,
             Self::SetOwner { bucket, owner } => {
-                let mut request = BucketOwner::default();
-                request.bucket = bucket;
-                request.owner = owner;
+                let request = BucketOwner { bucket, owner };
                 let done = TenantsClient::new(node.channel())
                     .set_bucket_owner(request)
                     .await?;
@@ -71,9 +69,7 @@ impl BucketsCommand {
                 })
             }
             Self::BlockPublicAccess { bucket, lift } => {
-                let mut request = BlockedBucket::default();
-                request.lift = lift;
-                request.bucket = bucket;
+                let request = BlockedBucket { lift, bucket };
                 let done = TenantsClient::new(node.channel())
                     .block_public_access(request)
                     .await?;

@@ -143,9 +143,11 @@ impl ClassCommand {
 
 impl PreviewArgs {
     fn request(self) -> Result<PreviewTransitionsRequest, AdminError> {
-        let mut request = PreviewTransitionsRequest::default();
-        request.bucket = self.bucket;
-        request.ahead_ms = u64::from(self.in_days) * DAY_MILLIS;
+        let mut request = PreviewTransitionsRequest {
+            bucket: self.bucket,
+            ahead_ms: u64::from(self.in_days) * DAY_MILLIS,
+            ..PreviewTransitionsRequest::default()
+        };
         if let Some(path) = self.rules {
             let unreadable =
                 |error: std::io::Error| AdminError::Other(format!("cannot read {}: {error}", path.display()));
@@ -373,10 +375,12 @@ mod tests {
 
     #[test]
     fn list_shows_logical_against_stored_bytes() {
-        let mut class = ClassSummary::default();
-        class.name = "GLACIER".to_owned();
-        class.erasure = Some("2+1".to_owned());
-        class.erasure_min_size = Some(4096);
+        let class = ClassSummary {
+            name: "GLACIER".to_owned(),
+            erasure: Some("2+1".to_owned()),
+            erasure_min_size: Some(4096),
+            ..ClassSummary::default()
+        };
         let mut list = ClassList::default();
         list.classes.push(class);
         list.logical_bytes = 200;
@@ -409,9 +413,11 @@ mod tests {
     fn preview_shows_totals_and_caveats() {
         let mut preview = MovePreview::default();
         assert_eq!(show_preview(&preview), "no stored data moves");
-        let mut backend = BackendPreview::default();
-        backend.bytes_after = 150;
-        backend.one_off_cost = Some(0.25);
+        let backend = BackendPreview {
+            bytes_after: 150,
+            one_off_cost: Some(0.25),
+            ..BackendPreview::default()
+        };
         preview.backends = vec![backend; 2];
         preview.survivable_before = Some(2);
         preview.survivable_after = Some(1);

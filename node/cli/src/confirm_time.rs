@@ -33,8 +33,9 @@ impl ConfirmTimeArgs {
         if !self.yes {
             consent::obtain("confirm that the nodes' clocks are right").await?;
         }
-        let mut request = ConfirmTimeRequest::default();
-        request.confirmed_ms = Some(preview.agreed_ms);
+        let request = ConfirmTimeRequest {
+            confirmed_ms: Some(preview.agreed_ms),
+        };
         let mut done = client.confirm_time(request).await?.into_inner();
         done.due = preview.due;
         form.write(&done, |done| {

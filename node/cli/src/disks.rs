@@ -91,9 +91,7 @@ impl DisksCommand {
 async fn remove(node: &AdminConnection, disk: String, now: bool) -> Result<(), AdminError> {
     announce(node, Sweep::OfBackend(&disk)).await;
     let mut client = DisksClient::new(node.channel());
-    let mut request = RemoveDiskRequest::default();
-    request.backend = disk;
-    request.now = now;
+    let request = RemoveDiskRequest { backend: disk, now };
     follow::retirement(async || client.remove_disk(request.clone()).await.map_err(CallError::from)).await?;
     eprintln!("holdfast: disk {} is removed", request.backend);
     Ok(())

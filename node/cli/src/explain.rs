@@ -66,19 +66,19 @@ impl ExplainArgs {
     fn into_request(self) -> ExplainAccessRequest {
         let resource = self.resource.strip_prefix("s3://").unwrap_or(&self.resource);
         let (bucket, key) = resource.split_once('/').unwrap_or((resource, ""));
-        let mut request = ExplainAccessRequest::default();
-        request.user = self.caller.user;
-        request.access_key = self.caller.access_key;
-        request.role = self.caller.role;
-        request.action = self.action;
-        request.bucket = bucket.to_owned();
-        request.key = key.to_owned();
-        request.version = self.version;
-        request.size = self.size;
-        request.source_ip = self.source_ip.map(|address| address.to_string());
-        request.plain_http = self.plain_http;
-        request.bypass_governance = self.bypass_governance;
-        request
+        ExplainAccessRequest {
+            user: self.caller.user,
+            access_key: self.caller.access_key,
+            role: self.caller.role,
+            action: self.action,
+            bucket: bucket.to_owned(),
+            key: key.to_owned(),
+            version: self.version,
+            size: self.size,
+            source_ip: self.source_ip.map(|address| address.to_string()),
+            plain_http: self.plain_http,
+            bypass_governance: self.bypass_governance,
+        }
     }
 }
 

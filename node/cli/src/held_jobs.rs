@@ -44,11 +44,12 @@ impl HeldArgs {
             }
             return Ok(());
         };
-        let mut request = JobNames::default();
-        request.names = if named.is_empty() {
-            held.jobs.iter().map(|job| job.name.clone()).collect()
-        } else {
-            named
+        let request = JobNames {
+            names: if named.is_empty() {
+                held.jobs.iter().map(|job| job.name.clone()).collect()
+            } else {
+                named
+            },
         };
         held.jobs.retain(|job| request.names.contains(&job.name));
         if held.jobs.is_empty() {

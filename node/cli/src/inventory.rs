@@ -42,8 +42,7 @@ pub(crate) async fn revoke(
     if !yes {
         consent::obtain("refuse every admin certificate with this name for good").await?;
     }
-    let mut request = RevokedAdmin::default();
-    request.name = name;
+    let request = RevokedAdmin { name };
     let revoked = InventoryClient::new(node.channel()).revoke_admin(request).await?;
     let revoked = node_cluster::warnings::print(revoked);
     form.write(&revoked, |revoked| {

@@ -41,8 +41,10 @@ pub(crate) async fn announce(node: &AdminConnection, sweep: Sweep<'_>) {
 
 /// `encrypt-existing` rewrites only what the metadata refers to.
 pub(crate) async fn warn_of_plaintext(node: &AdminConnection) {
-    let mut scope = SweepScope::default();
-    scope.skip_listing = true;
+    let scope = SweepScope {
+        skip_listing: true,
+        ..SweepScope::default()
+    };
     for kept in count(node, scope).await.iter().filter(|kept| kept.replicas > 0) {
         eprintln!(
             "holdfast: warning: backend {} keeps {} that no metadata refers to. They are not rewritten, and may be \
@@ -110,9 +112,11 @@ mod tests {
     #[test]
     fn an_incomplete_count_is_never_shown_as_exact() {
         let line = |replicas, partial| {
-            let mut kept = KeptReplicaCount::default();
-            kept.replicas = replicas;
-            kept.partial = partial;
+            let kept = KeptReplicaCount {
+                replicas,
+                partial,
+                ..KeptReplicaCount::default()
+            };
             announcement(&kept, "deletes")
         };
         assert_eq!(line(0, false), None);
@@ -123,8 +127,10 @@ mod tests {
 
     #[test]
     fn a_sweep_that_waits_says_how_to_end_the_wait() {
-        let mut kept = KeptReplicaCount::default();
-        kept.replicas = 2;
+        let mut kept = KeptReplicaCount {
+            replicas: 2,
+            ..KeptReplicaCount::default()
+        };
         for waits in [false, true] {
             kept.waits = waits;
             let line = announcement(&kept, "deletes").unwrap();

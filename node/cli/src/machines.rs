@@ -69,9 +69,10 @@ impl InviteArgs {
 impl RetireArgs {
     pub(crate) async fn at(self, node: &AdminConnection) -> Result<(), AdminError> {
         let mut client = ClusterClient::new(node.channel());
-        let mut request = RetireMachineRequest::default();
-        request.node = self.name;
-        request.now = self.now;
+        let request = RetireMachineRequest {
+            node: self.name,
+            now: self.now,
+        };
         if !self.now {
             eprintln!(
                 "holdfast: after the move, this waits until the old copies can be deleted; --now skips that"
@@ -149,8 +150,9 @@ impl KitArgs {
 pub(crate) async fn renew_certificate(node: &AdminConnection, file: &Path) -> Result<(), AdminError> {
     let failed = |error| AdminError::other(format!("{}: {error}", file.display()));
     let before = file.metadata().map_err(failed)?;
-    let mut old = AdminCertificate::default();
-    old.pem = std::fs::read_to_string(file).map_err(failed)?;
+    let old = AdminCertificate {
+        pem: std::fs::read_to_string(file).map_err(failed)?,
+    };
     if old.pem.contains("PRIVATE KEY") {
         return Err(AdminError::other(format!(
             "{} holds a private key; name a file with only the certificate",

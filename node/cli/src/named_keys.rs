@@ -84,12 +84,12 @@ impl Key {
 
 impl Grant {
     fn request(self, revoke: bool) -> GrantNamedKeyRequest {
-        let mut request = GrantNamedKeyRequest::default();
-        request.name = self.name;
-        request.user = self.user;
-        request.bucket = self.bucket;
-        request.revoke = revoke;
-        request
+        GrantNamedKeyRequest {
+            name: self.name,
+            user: self.user,
+            bucket: self.bucket,
+            revoke,
+        }
     }
 }
 
@@ -106,9 +106,7 @@ impl NamedKeysCommand {
                 return form.write(report.get_ref(), show_report);
             }
             Self::Create { name, transit_key } => {
-                let mut request = CreateNamedKeyRequest::default();
-                request.name = name;
-                request.transit_key = transit_key;
+                let request = CreateNamedKeyRequest { name, transit_key };
                 client.create_named_key(request).await?
             }
             Self::Grant(grant) => client.grant_named_key(grant.request(false)).await?,
@@ -119,8 +117,10 @@ impl NamedKeysCommand {
             Self::Cancel(key) => client.cancel_key_destruction(key.request()).await?,
             Self::Destroy { key, after, yes } => {
                 let report = client.describe_named_key(key.request()).await?;
-                let mut request = DestroyNamedKeyRequest::default();
-                request.wait_ms = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
+                let mut request = DestroyNamedKeyRequest {
+                    wait_ms: u64::try_from(after.as_millis()).unwrap_or(u64::MAX),
+                    ..DestroyNamedKeyRequest::default()
+                };
                 request.confirm.clone_from(&key.name);
                 request.name = key.name;
                 eprintln!("{}\n", printable(&show_report(report.get_ref())));

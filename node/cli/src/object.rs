@@ -36,8 +36,9 @@ pub(crate) async fn stat(
 }
 
 async fn shards_of(node: &AdminConnection, page: &ObjectStat) -> Result<Vec<StoredShard>, CallError> {
-    let mut request = ListShardsRequest::default();
-    request.blobs = page.blobs.iter().map(|blob| blob.id.clone()).collect();
+    let request = ListShardsRequest {
+        blobs: page.blobs.iter().map(|blob| blob.id.clone()).collect(),
+    };
     let list = ClassesClient::new(node.channel()).list_shards(request).await?;
     Ok(list.into_inner().shards)
 }

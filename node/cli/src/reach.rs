@@ -16,18 +16,21 @@ pub(crate) async fn show_user(
     name: String,
     form: OutputFormat,
 ) -> Result<(), AdminError> {
-    let mut request = ListAccessRequest::default();
-    request.user = Some(name.clone());
+    let request = ListAccessRequest {
+        user: Some(name.clone()),
+        ..ListAccessRequest::default()
+    };
     let access = list(node, request).await;
     let entity = match Entities::new(node, form).get("user", &name).await {
         // Only a managed user has an entity.
         Err(status)
             if access.is_ok() && matches!(status.code(), Code::NotFound | Code::FailedPrecondition) =>
         {
-            let mut entity = Entity::default();
-            entity.kind = "user".to_owned();
-            entity.name = name;
-            entity
+            Entity {
+                kind: "user".to_owned(),
+                name,
+                ..Entity::default()
+            }
         }
         result => result?,
     };
@@ -51,8 +54,10 @@ pub(crate) async fn show_bucket(
     name: String,
     form: OutputFormat,
 ) -> Result<(), AdminError> {
-    let mut request = ListAccessRequest::default();
-    request.bucket = Some(name);
+    let request = ListAccessRequest {
+        bucket: Some(name),
+        ..ListAccessRequest::default()
+    };
     let access = list(node, request).await?;
     form.write(&serde_json::json!({"access": access}), |_| show(&access))
 }

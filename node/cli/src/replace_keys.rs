@@ -96,8 +96,7 @@ impl ReplaceCommand {
                 if !yes {
                     consent::obtain("delete the key from every node").await?;
                 }
-                let mut key = DroppedMasterKey::default();
-                key.version = number;
+                let key = DroppedMasterKey { version: number };
                 let key = client.drop_master_key(key).await?.into_inner();
                 return form.write(&key, |_| {
                     format!("dropped master key {number}; also remove it from any previous_keys")

@@ -117,8 +117,10 @@ impl Apply {
             None => current(node).await?.revision,
         };
         let mode = request.mode();
-        let mut change = RedundancyChange::default();
-        change.yaml = Some(request.yaml.clone());
+        let change = RedundancyChange {
+            yaml: Some(request.yaml.clone()),
+            ..RedundancyChange::default()
+        };
         let effect = crate::classes::print_effect(node, change, &mut warnings).await?;
         // Scripts have used this command without a confirmation.
         let is_interactive = std::io::stdin().is_terminal()

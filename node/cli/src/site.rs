@@ -109,10 +109,12 @@ pub(crate) struct SiteArgs {
 
 impl SiteArgs {
     fn request(self) -> Result<SitePairing, AdminError> {
-        let mut request = SitePairing::default();
-        request.endpoint = self.endpoint;
-        request.authorities = self.ca_file.as_deref().map(read).transpose()?;
-        request.history_ms = self.history.map(|window| window.as_millis() as u64);
+        let request = SitePairing {
+            endpoint: self.endpoint,
+            authorities: self.ca_file.as_deref().map(read).transpose()?,
+            history_ms: self.history.map(|window| window.as_millis() as u64),
+            ..SitePairing::default()
+        };
         Ok(request)
     }
 }
@@ -125,8 +127,10 @@ impl SiteCommand {
         form: OutputFormat,
     ) -> Result<(), AdminError> {
         let mut client = SitesClient::new(node.channel());
-        let mut options = SiteOptions::default();
-        options.timeout_ms = timeout.as_millis() as u64;
+        let mut options = SiteOptions {
+            timeout_ms: timeout.as_millis() as u64,
+            ..SiteOptions::default()
+        };
         let status = match self {
             Self::Invite { site, convert } => {
                 let mut request = site.request()?;
@@ -281,9 +285,11 @@ mod tests {
     #[test]
     fn only_a_sender_shows_comparisons() {
         for (role, is_shown) in [("primary", true), ("standby", false), ("fenced", false)] {
-            let mut status = SiteStatus::default();
-            status.role = role.to_owned();
-            status.other_endpoint = "https://other.test".to_owned();
+            let status = SiteStatus {
+                role: role.to_owned(),
+                other_endpoint: "https://other.test".to_owned(),
+                ..SiteStatus::default()
+            };
             assert_eq!(show(&status).contains("COMPARED"), is_shown);
             assert!(show(&status).contains("COMPLETE UNTIL"));
         }

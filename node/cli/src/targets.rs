@@ -118,10 +118,11 @@ impl TargetsCommand {
                 if !yes {
                     consent::obtain("discard the event for this target").await?;
                 }
-                let mut request = SkipEventRequest::default();
-                request.target = name;
-                request.bucket = bucket;
-                request.number = number;
+                let request = SkipEventRequest {
+                    target: name,
+                    bucket,
+                    number,
+                };
                 let event = client.skip_event(request).await?.into_inner();
                 return form.write(&event, |event| format!("skipped the event for {:?}", event.key));
             }
@@ -136,25 +137,29 @@ impl TargetsCommand {
 
 impl AddArgs {
     fn into_request(self) -> Result<AddTargetRequest, AdminError> {
-        let mut request = AddTargetRequest::default();
-        request.name = self.name;
-        request.r#type = self.kind;
-        request.endpoint = self.endpoint;
-        request.region = self.region;
-        request.access_key_id = self.access_key_id;
-        request.secret = self.secret_file.as_deref().map(read_secret).transpose()?;
-        request.servers = self.servers;
-        request.topic = self.topic;
-        request.jetstream = self.jetstream;
-        request.tls = self.tls;
-        request.username = self.username;
-        request.password = self.password_file.as_deref().map(read_secret).transpose()?;
-        request.token = self.token_file.as_deref().map(read_secret).transpose()?;
-        request.ca_file = self.ca_file;
-        request.sasl = self.sasl;
-        request.replace = self.replace;
-        let mut grant = TargetGrant::default();
-        grant.user = self.user;
+        let mut request = AddTargetRequest {
+            name: self.name,
+            r#type: self.kind,
+            endpoint: self.endpoint,
+            region: self.region,
+            access_key_id: self.access_key_id,
+            secret: self.secret_file.as_deref().map(read_secret).transpose()?,
+            servers: self.servers,
+            topic: self.topic,
+            jetstream: self.jetstream,
+            tls: self.tls,
+            username: self.username,
+            password: self.password_file.as_deref().map(read_secret).transpose()?,
+            token: self.token_file.as_deref().map(read_secret).transpose()?,
+            ca_file: self.ca_file,
+            sasl: self.sasl,
+            replace: self.replace,
+            ..AddTargetRequest::default()
+        };
+        let mut grant = TargetGrant {
+            user: self.user,
+            ..TargetGrant::default()
+        };
         for bucket in &self.buckets {
             let mut names = bucket.splitn(2, '=').map(str::to_owned);
             grant.bucket = names.next();
@@ -169,9 +174,7 @@ impl AddArgs {
 }
 
 fn named(name: String) -> TargetName {
-    let mut request = TargetName::default();
-    request.name = name;
-    request
+    TargetName { name }
 }
 
 pub(crate) fn read_secret(path: &Path) -> Result<String, AdminError> {

@@ -235,8 +235,7 @@ impl UsersCommand {
             Self::Show { name } => return Box::pin(reach::show_user(node, name, form)).await,
             Self::Update(arguments) => (client.update_user(UserChange::from(arguments)).await?, "updated"),
             Self::Release { name } => {
-                let mut request = ReleasedName::default();
-                request.name = name;
+                let request = ReleasedName { name };
                 let done = TenantsClient::new(node.channel())
                     .release_user_name(request)
                     .await?;
@@ -299,12 +298,15 @@ impl AccessKeysCommand {
                         show_secret,
                     );
                 };
-                let mut pair = ImportedKey::default();
-                pair.id = id;
-                pair.secret = read_secret(&secret_file)?;
-                let mut registration = RegisterAccessKeyRequest::default();
-                registration.limits = Some(request);
-                registration.key = Some(pair);
+                let pair = ImportedKey {
+                    id,
+                    secret: read_secret(&secret_file)?,
+                    ..ImportedKey::default()
+                };
+                let registration = RegisterAccessKeyRequest {
+                    limits: Some(request),
+                    key: Some(pair),
+                };
                 let mut client = TeamsClient::new(node.channel());
                 (client.register_access_key(registration).await?, "registered")
             }
@@ -467,8 +469,10 @@ mod tests {
             name: "ann".to_owned(),
             ..User::default()
         };
-        let mut entity = Entity::default();
-        entity.name = "ann".to_owned();
+        let mut entity = Entity {
+            name: "ann".to_owned(),
+            ..Entity::default()
+        };
         entity.groups.push("staff".to_owned());
         entity.grants.push(EntityGrant::new("logs/a\n".to_owned(), false));
         assert_eq!(show_rights(&user, &[]), "-");

@@ -62,16 +62,18 @@ impl WatchArgs {
         is_top: bool,
         form: OutputFormat,
     ) -> Result<(), AdminError> {
-        let mut watch = RequestWatch::default();
-        watch.id = u64::from_le_bytes(node_cluster::enrollment::random().map_err(AdminError::other)?);
-        watch.summarize = is_top;
-        watch.node = self.node;
-        watch.user = self.user;
-        watch.bucket = self.bucket;
-        watch.prefix = self.prefix;
-        watch.operation = self.operation;
-        watch.only_errors = self.errors;
-        watch.min_duration_us = self.slower_than.unwrap_or_default().as_micros() as u64;
+        let mut watch = RequestWatch {
+            id: u64::from_le_bytes(node_cluster::enrollment::random().map_err(AdminError::other)?),
+            summarize: is_top,
+            node: self.node,
+            user: self.user,
+            bucket: self.bucket,
+            prefix: self.prefix,
+            operation: self.operation,
+            only_errors: self.errors,
+            min_duration_us: self.slower_than.unwrap_or_default().as_micros() as u64,
+            ..RequestWatch::default()
+        };
 
         let mut client = DiagnosisClient::new(node.channel()).max_decoding_message_size(usize::MAX);
         let mut errors = BTreeMap::new();

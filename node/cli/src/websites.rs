@@ -47,9 +47,7 @@ impl WebsiteCommand {
         let mut change = PublishWebsiteRequest::default();
         match self {
             Self::Host { host, bucket, remove } => {
-                let mut request = WebsiteHost::default();
-                request.host = host;
-                request.bucket = bucket;
+                let request = WebsiteHost { host, bucket };
                 let done = client.assign_website_host(request).await?;
                 let verb = if remove { "removed" } else { "assigned" };
                 return form.write(done.get_ref(), |done| format!("{verb} {}", done.host));

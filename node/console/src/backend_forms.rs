@@ -303,9 +303,11 @@ fn addition(form: &Params) -> Result<BackendEdit, Problem> {
 fn difference(form: &Params, entry: &Value) -> Result<BackendEdit, Problem> {
     // Parsed here only so that the error marks the field.
     form.parsed(QUOTA.name, parse_size)?;
-    let mut edit = BackendEdit::default();
-    edit.name = form.get("name").trim().to_owned();
-    edit.accept_usage_reset = form.has("accept_usage_reset");
+    let mut edit = BackendEdit {
+        name: form.get("name").trim().to_owned(),
+        accept_usage_reset: form.has("accept_usage_reset"),
+        ..BackendEdit::default()
+    };
     let limits = [&QUOTA]
         .into_iter()
         .chain(&BUDGETS)

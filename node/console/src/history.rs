@@ -101,10 +101,12 @@ pub(crate) async fn create_snapshot(context: &ConsoleContext<'_>) -> Result<Done
     context.require::<calls::CreateSnapshot>()?;
     let bucket = BucketHistory::open(context).await?;
     let lifetime = context.params.parsed("lifetime", parse_duration)?;
-    let mut request = CreateSnapshotRequest::default();
-    request.bucket = bucket.name.to_string();
-    request.name = context.params.text("name");
-    request.lifetime_ms = lifetime.map(|lifetime| u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX));
+    let request = CreateSnapshotRequest {
+        bucket: bucket.name.to_string(),
+        name: context.params.text("name"),
+        lifetime_ms: lifetime.map(|lifetime| u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX)),
+        ..CreateSnapshotRequest::default()
+    };
     context
         .call::<calls::CreateSnapshot>(request)
         .await

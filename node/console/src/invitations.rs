@@ -81,9 +81,10 @@ pub(crate) async fn invite(context: &ConsoleContext<'_>) -> Result<Done, Problem
         .parsed("lifetime", parse_duration)?
         .unwrap_or_default();
     let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
-    let mut request = InviteMachineRequest::default();
-    request.replace = context.params.optional("replace");
-    request.lifetime_ms = lifetime_ms;
+    let request = InviteMachineRequest {
+        replace: context.params.optional("replace"),
+        lifetime_ms,
+    };
     let invitation = context.call::<calls::InviteMachine>(request).await?;
     Ok(Done::details(html! {
         h2 { "Join the new machine" }

@@ -175,11 +175,13 @@ impl Watcher {
     }
 
     fn summarize(&mut self, request: &TracedRequest) {
-        let mut own = RequestTotal::default();
-        own.requests = 1;
-        own.errors = u64::from(request.error.is_some());
-        own.bytes = request.bytes_in + request.bytes_out;
-        own.time_us = request.duration_us;
+        let own = RequestTotal {
+            requests: 1,
+            errors: u64::from(request.error.is_some()),
+            bytes: request.bytes_in + request.bytes_out,
+            time_us: request.duration_us,
+            ..RequestTotal::default()
+        };
         for (kind, name) in [("user", &request.user), ("bucket", &request.bucket)] {
             self.add(kind, name.as_deref().unwrap_or("(none)"), &own);
         }
@@ -254,19 +256,20 @@ fn describe(record: &RequestRecord, details: &RequestDetails, shows_keys: bool) 
     let operation = details.operation.or(record.operation.map(Operation::from));
     let operation = operation.map(Operation::name).or(details.sts_action);
     let key = record.key.as_ref().filter(|_| shows_keys);
-    let mut request = TracedRequest::default();
-    request.request_id = record.id.to_string();
-    request.at_ms = SystemClock.now().0;
-    request.operation = operation.unwrap_or("unknown").to_owned();
-    request.client = details.client.map(|client| client.to_string());
-    request.user = record.user.as_deref().map(str::to_owned);
-    request.bucket = record.bucket.as_ref().map(|bucket| bucket.as_str().to_owned());
-    request.key = key.map(|key| key.as_str().to_owned());
-    request.status = record.status.map(|status| u32::from(status.as_u16()));
-    request.bytes_in = record.bytes_in;
-    request.bytes_out = record.bytes_out;
-    request.duration_us = record.duration.as_micros() as u64;
-    request
+    TracedRequest {
+        request_id: record.id.to_string(),
+        at_ms: SystemClock.now().0,
+        operation: operation.unwrap_or("unknown").to_owned(),
+        client: details.client.map(|client| client.to_string()),
+        user: record.user.as_deref().map(str::to_owned),
+        bucket: record.bucket.as_ref().map(|bucket| bucket.as_str().to_owned()),
+        key: key.map(|key| key.as_str().to_owned()),
+        status: record.status.map(|status| u32::from(status.as_u16())),
+        bytes_in: record.bytes_in,
+        bytes_out: record.bytes_out,
+        duration_us: record.duration.as_micros() as u64,
+        ..TracedRequest::default()
+    }
 }
 
 impl RequestObserver for Observer {

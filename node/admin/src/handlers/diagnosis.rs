@@ -44,8 +44,9 @@ impl Diagnosis for Administrator {
         if polls.is_empty() {
             return Err(Error::NotFound("there is no such node; see `status`".to_owned()).into());
         }
-        let mut response = WatchedRequests::default();
-        response.nodes = join_all(polls).await;
+        let response = WatchedRequests {
+            nodes: join_all(polls).await,
+        };
         Ok(Response::new(response))
     }
 
@@ -59,8 +60,10 @@ impl Diagnosis for Administrator {
             let shown = service.current_settings()?.shown();
             shown.map_err(|problems| Error::Internal(problems.to_string()))
         });
-        let mut report = SupportReport::default();
-        report.settings = settings.unwrap_or_else(|error| format!("# {error}"));
+        let mut report = SupportReport {
+            settings: settings.unwrap_or_else(|error| format!("# {error}")),
+            ..SupportReport::default()
+        };
         if let Ok(service) = self.service() {
             let nodes = service.nodes_to_diagnose()?.into_iter();
             report.nodes = join_all(nodes.map(|node| self.report_on(service, node))).await;
@@ -113,8 +116,10 @@ impl Administrator {
 
     /// Leaves out the request and audit logs: a client may have sent its secret as its access key.
     pub(crate) fn support_report(&self) -> NodeSupportReport {
-        let mut report = NodeSupportReport::default();
-        report.version = env!("CARGO_PKG_VERSION").to_owned();
+        let mut report = NodeSupportReport {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            ..NodeSupportReport::default()
+        };
         let mut limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
         match self.service() {
             Ok(service) => {

@@ -146,8 +146,10 @@ impl EntityState {
 
     pub(crate) fn describe(&self, key: &EntityKey) -> Result<Entity, Error> {
         let record = self.get(key)?.clone();
-        let mut entity = Entity::default();
-        entity.kind = key.kind.name().to_owned();
+        let mut entity = Entity {
+            kind: key.kind.name().to_owned(),
+            ..Entity::default()
+        };
         entity.name.clone_from(&key.name);
         entity.created_ms = record.created.0;
         entity.path = record.path;
@@ -194,11 +196,11 @@ pub(crate) fn needs_level_9(entity: &EntityRecord) -> bool {
 }
 
 fn describe_text(record: NamedText) -> EntityText {
-    let mut text = EntityText::default();
-    text.name = record.name;
-    text.text = record.text;
-    text.created_ms = record.created.0;
-    text
+    EntityText {
+        name: record.name,
+        text: record.text,
+        created_ms: record.created.0,
+    }
 }
 
 pub(crate) fn new_entity() -> EntityRecord {

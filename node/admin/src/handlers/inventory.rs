@@ -32,8 +32,9 @@ const MAX_CERTIFICATE_BYTES: u64 = 16 << 10;
 #[tonic::async_trait]
 impl Inventory for Administrator {
     async fn list_secrets(&self, _: Request<ListSecretsRequest>) -> Result<Response<SecretList>, Status> {
-        let mut list = SecretList::default();
-        list.secrets = Box::pin(self.service()?.inventory()).await?;
+        let list = SecretList {
+            secrets: Box::pin(self.service()?.inventory()).await?,
+        };
         Ok(Response::new(list))
     }
 
@@ -147,10 +148,12 @@ impl AdminService {
 }
 
 fn entry(kind: &str, name: &str, state: &str, needed_by: Option<&str>) -> SecretEntry {
-    let mut entry = SecretEntry::default();
-    entry.kind = kind.into();
-    entry.name = name.into();
-    entry.state = state.into();
+    let mut entry = SecretEntry {
+        kind: kind.into(),
+        name: name.into(),
+        state: state.into(),
+        ..SecretEntry::default()
+    };
     entry.needed_by.extend(needed_by.map(str::to_owned));
     entry
 }

@@ -142,12 +142,13 @@ fn shards(tables: &impl ReadTables, cluster: ClusterId, blobs: &[String]) -> Res
         for entry in row.iter().flat_map(|row| &row.replicas) {
             let Some(shard) = entry.shard else { continue };
             let location = replica(tables, cluster, blob, entry)?;
-            let mut stored = StoredShard::default();
-            stored.backend = location.backend;
-            stored.physical_key = location.physical_key;
-            stored.erasure = shard.coding.to_string();
-            stored.index = shard.index.into();
-            stored.stored_bytes = shard.stored;
+            let stored = StoredShard {
+                backend: location.backend,
+                physical_key: location.physical_key,
+                erasure: shard.coding.to_string(),
+                index: shard.index.into(),
+                stored_bytes: shard.stored,
+            };
             shards.push(stored);
         }
     }

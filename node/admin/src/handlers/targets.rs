@@ -74,9 +74,11 @@ impl Targets for Administrator {
             .find(|target| target.name == name)
             .ok_or_else(not_found)?;
         let result = Box::pin(node_storage::targets::probe(target)).await;
-        let mut test = TargetTest::default();
-        test.result = result
-            .map_err(|why| Error::Refused(format!("target {name} at {} failed: {why}", target.address())))?;
+        let test = TargetTest {
+            result: result.map_err(|why| {
+                Error::Refused(format!("target {name} at {} failed: {why}", target.address()))
+            })?,
+        };
         Ok(Response::new(test))
     }
 
@@ -127,8 +129,9 @@ fn skip(
         next: number + 1,
         dropped: 0,
     };
-    let mut skipped = SkippedEvent::default();
-    skipped.key = event.key.as_str().to_owned();
+    let skipped = SkippedEvent {
+        key: event.key.as_str().to_owned(),
+    };
     Ok((FeedChange::Advance(advance), skipped))
 }
 
@@ -216,13 +219,13 @@ fn normalize(value: &mut Json) {
 
 fn list(settings: &ClusterSettings) -> TargetList {
     let region = settings.region.as_deref().unwrap_or("us-east-1");
-    let mut list = TargetList::default();
-    list.targets = settings
-        .targets
-        .iter()
-        .map(|target| summary(target, region))
-        .collect();
-    list
+    TargetList {
+        targets: settings
+            .targets
+            .iter()
+            .map(|target| summary(target, region))
+            .collect(),
+    }
 }
 
 fn summary(target: &Target, region: &str) -> TargetSummary {

@@ -34,11 +34,12 @@ impl Directory for Administrator {
             .query(|tables| Ok(queries::people(tables)?))
             .await?
         {
-            let mut person = Person::default();
-            person.user = name.to_string();
-            person.display_name = record.display_name;
-            person.email = record.email;
-            person.roles = record.roles;
+            let person = Person {
+                user: name.to_string(),
+                display_name: record.display_name,
+                email: record.email,
+                roles: record.roles,
+            };
             list.people.push(person);
         }
         list.people

@@ -146,8 +146,10 @@ pub(crate) fn forecasts(
 fn running_out(backend: &BackendUsage) -> Vec<BudgetForecast> {
     let unspent = backend.budgets.iter().filter(|budget| !budget.spent);
     let forecasts = unspent.filter_map(|budget| {
-        let mut forecast = BudgetForecast::default();
-        forecast.exhausted_ms = budget.exhausted_ms?;
+        let mut forecast = BudgetForecast {
+            exhausted_ms: budget.exhausted_ms?,
+            ..BudgetForecast::default()
+        };
         forecast.backend.clone_from(&backend.name);
         forecast.budget.clone_from(&budget.name);
         forecast.reset_ms = backend.end_ms;

@@ -64,8 +64,10 @@ impl Administrator {
         let mut assessment = assessment(findings);
         assessment.leader.clone_from(&status.leader);
         status.problems = assessment.problems();
-        let mut health = Health::default();
-        health.assessment = Some(assessment);
+        let health = Health {
+            assessment: Some(assessment),
+            ..Health::default()
+        };
         Some((status, health))
     }
 }
@@ -311,14 +313,15 @@ fn last_backup_ms(view: &View) -> Result<Option<u64>, Error> {
 pub(crate) fn assessment(findings: Vec<Finding>) -> Assessment {
     let mut assessment = Assessment::default();
     for finding in findings {
-        let mut message = StatusFinding::default();
-        message.code = finding.code.name().to_owned();
-        message.severity = finding.code.severity().name().to_owned();
-        message.remedy = finding.code.remedy().to_owned();
-        message.node = finding.node;
-        message.subject = finding.subject;
-        message.backends = finding.backends;
-        message.what = finding.what;
+        let message = StatusFinding {
+            code: finding.code.name().to_owned(),
+            severity: finding.code.severity().name().to_owned(),
+            remedy: finding.code.remedy().to_owned(),
+            node: finding.node,
+            subject: finding.subject,
+            backends: finding.backends,
+            what: finding.what,
+        };
         assessment.findings.push(message);
     }
     assessment

@@ -67,21 +67,27 @@ impl Fixture {
         for (document, text) in DOCUMENTS {
             source.add(document, text).unwrap();
         }
-        let mut request = CopyBucketRequest::default();
-        request.remote = "old".to_owned();
-        request.bucket = "photos".to_owned();
+        let mut request = CopyBucketRequest {
+            remote: "old".to_owned(),
+            bucket: "photos".to_owned(),
+            ..CopyBucketRequest::default()
+        };
         change(&mut request);
         Box::pin(self.service.copy_bucket(&request, source)).await
     }
 
     async fn import(&self, id: &str, secret: &str) -> Result<ImportedUser, Error> {
-        let mut key = ImportedKey::default();
-        key.id = id.to_owned();
-        key.secret = secret.to_owned();
-        let mut request = ImportUserRequest::default();
-        request.name = "bob".to_owned();
-        request.keys = vec![key];
-        request.policies = vec![UPLOADS.to_owned()];
+        let key = ImportedKey {
+            id: id.to_owned(),
+            secret: secret.to_owned(),
+            ..ImportedKey::default()
+        };
+        let request = ImportUserRequest {
+            name: "bob".to_owned(),
+            keys: vec![key],
+            policies: vec![UPLOADS.to_owned()],
+            ..ImportUserRequest::default()
+        };
         Box::pin(self.service.import_user(&request)).await
     }
 
@@ -198,8 +204,10 @@ async fn policy_with_an_unknown_user_is_left_out() {
         );
         let mut source = SourceBucket::new("photos");
         source.add(Document::Policy, &policy).unwrap();
-        let mut request = CopyBucketRequest::default();
-        request.bucket = "photos".to_owned();
+        let request = CopyBucketRequest {
+            bucket: "photos".to_owned(),
+            ..CopyBucketRequest::default()
+        };
         let report = Box::pin(node.service.copy_bucket(&request, source))
             .await
             .unwrap();
@@ -223,8 +231,10 @@ async fn new_conditions_need_level_6() {
 async fn documents_that_the_source_removed_are_listed() {
     let node = Fixture::new().await;
     node.copy(|request| request.allow_public = true).await.unwrap();
-    let mut request = CopyBucketRequest::default();
-    request.bucket = "photos".to_owned();
+    let request = CopyBucketRequest {
+        bucket: "photos".to_owned(),
+        ..CopyBucketRequest::default()
+    };
     let report = Box::pin(node.service.copy_bucket(&request, SourceBucket::new("photos")))
         .await
         .unwrap();
@@ -288,8 +298,10 @@ impl PlainStore for RestrictedSource {
 #[tokio::test]
 async fn public_access_block_and_ownership_are_copied() {
     let node = Fixture::new().await;
-    let mut request = CopyBucketRequest::default();
-    request.bucket = "photos".to_owned();
+    let mut request = CopyBucketRequest {
+        bucket: "photos".to_owned(),
+        ..CopyBucketRequest::default()
+    };
     // The second run copies the policy after a confirmation, although the first has copied the block.
     for allow_public in [false, true] {
         let mut source = SourceBucket::new("photos");

@@ -44,10 +44,11 @@ async fn cluster_of(settings: &str, is_managed: bool) -> (World, Administrator) 
 }
 
 fn edit(name: &str, items: &str) -> BackendEdit {
-    let mut edit = BackendEdit::default();
-    edit.name = name.to_owned();
-    edit.set = items.split(' ').map(str::to_owned).collect();
-    edit
+    BackendEdit {
+        name: name.to_owned(),
+        set: items.split(' ').map(str::to_owned).collect(),
+        ..BackendEdit::default()
+    }
 }
 
 fn directory(path: &Path) -> BackendEdit {

@@ -50,11 +50,12 @@ async fn cluster() -> (World, Administrator) {
 }
 
 fn coded(name: &str, erasure: &str) -> ClassChange {
-    let mut change = ClassChange::default();
-    change.name = name.to_owned();
-    change.erasure = Some(erasure.to_owned());
-    change.erasure_min_size = Some(4096);
-    change
+    ClassChange {
+        name: name.to_owned(),
+        erasure: Some(erasure.to_owned()),
+        erasure_min_size: Some(4096),
+        ..ClassChange::default()
+    }
 }
 
 fn define(world: &World, class: &str) {
@@ -125,9 +126,11 @@ async fn rule_preview_counts_due_objects() {
     let buckets = queries::buckets_after(&world.metadata.local(), None, 1).unwrap();
     let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/><Transition><Days>30</Days>\
                  <StorageClass>GLACIER</StorageClass></Transition></Rule></LifecycleConfiguration>";
-    let mut query = PreviewTransitionsRequest::default();
-    query.bucket = buckets[0].1.name.to_string();
-    query.lifecycle = Some(rules.to_owned());
+    let mut query = PreviewTransitionsRequest {
+        bucket: buckets[0].1.name.to_string(),
+        lifecycle: Some(rules.to_owned()),
+        ..PreviewTransitionsRequest::default()
+    };
     let undefined = admin.preview_transitions(request(query.clone())).await;
     assert!(undefined.unwrap_err().message().contains("GLACIER"));
     admin
@@ -227,9 +230,11 @@ async fn weaker_definition_gets_a_warning() {
         world.handle().identity().name
     );
     assert_eq!(stronger.unwrap().into_inner().warnings, [pending]);
-    let mut change = ClassChange::default();
-    change.name = "GLACIER".to_owned();
-    change.unset = vec!["erasure".to_owned()];
+    let change = ClassChange {
+        name: "GLACIER".to_owned(),
+        unset: vec!["erasure".to_owned()],
+        ..ClassChange::default()
+    };
     let weaker = admin.preview_class(request(change)).await.unwrap();
     assert!(weaker.get_ref().warnings[0].contains("from 1 to 0"));
     world.finish().await;
@@ -244,8 +249,7 @@ async fn list_shards_checks_its_input() {
         (vec![id; 501], None),
         (vec!["a".to_owned()], None),
     ] {
-        let mut query = ListShardsRequest::default();
-        query.blobs = blobs;
+        let query = ListShardsRequest { blobs };
         let result = admin.list_shards(request(query)).await;
         assert_eq!(result.ok().map(|list| list.get_ref().shards.len()), expected);
     }
@@ -273,16 +277,19 @@ async fn dry_run_does_not_move_lost_blobs() {
 async fn weakening_rule_gets_a_warning() {
     let (world, admin) = cluster().await;
     world.copy(world.blobs_of("a")[0], 1).await;
-    let mut change = ClassChange::default();
-    change.name = "GLACIER".to_owned();
-    change.backends = vec!["memory-3".to_owned()];
+    let change = ClassChange {
+        name: "GLACIER".to_owned(),
+        backends: vec!["memory-3".to_owned()],
+        ..ClassChange::default()
+    };
     admin.change_class(request(change)).await.unwrap();
     let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/><Transition><Days>1</Days>\
                  <StorageClass>GLACIER</StorageClass></Transition></Rule></LifecycleConfiguration>";
-    let mut query = PreviewTransitionsRequest::default();
-    query.bucket = "bucket".to_owned();
-    query.lifecycle = Some(rules.to_owned());
-    query.ahead_ms = 3 * DAY_MILLIS;
+    let query = PreviewTransitionsRequest {
+        bucket: "bucket".to_owned(),
+        lifecycle: Some(rules.to_owned()),
+        ahead_ms: 3 * DAY_MILLIS,
+    };
     let preview = admin.preview_transitions(request(query)).await.unwrap();
     let warnings = preview.get_ref().warnings.concat();
     assert!(warnings.contains("survive fewer failures"), "{warnings}");

@@ -14,8 +14,7 @@ use super::users::request;
 use crate::Administrator;
 
 async fn confirm(admin: &Administrator, confirmed_ms: Option<u64>) -> Result<TimeConfirmation, String> {
-    let mut message = ConfirmTimeRequest::default();
-    message.confirmed_ms = confirmed_ms;
+    let message = ConfirmTimeRequest { confirmed_ms };
     let response = admin.confirm_time(request(message)).await;
     response
         .map(Response::into_inner)

@@ -57,12 +57,13 @@ async fn start() -> (World, Administrator) {
 /// Anonymous if `user` is empty.
 fn request(user: &str, action: &str, resource: &str) -> ExplainAccessRequest {
     let (bucket, key) = resource.split_once('/').unwrap_or((resource, ""));
-    let mut request = ExplainAccessRequest::default();
-    request.user = (!user.is_empty()).then(|| user.to_owned());
-    request.action = action.to_owned();
-    request.bucket = bucket.to_owned();
-    request.key = key.to_owned();
-    request
+    ExplainAccessRequest {
+        user: (!user.is_empty()).then(|| user.to_owned()),
+        action: action.to_owned(),
+        bucket: bucket.to_owned(),
+        key: key.to_owned(),
+        ..ExplainAccessRequest::default()
+    }
 }
 
 async fn explain(admin: &Administrator, request: ExplainAccessRequest) -> Result<AccessDecision, Status> {
@@ -160,8 +161,10 @@ async fn bad_input_names_the_remedy() {
 #[tokio::test]
 async fn bucket_lists_public_access_once_and_obeys_key_limits() {
     let (world, admin) = Box::pin(start()).await;
-    let mut request = ListAccessRequest::default();
-    request.bucket = Some("bucket".to_owned());
+    let request = ListAccessRequest {
+        bucket: Some("bucket".to_owned()),
+        ..ListAccessRequest::default()
+    };
     let list = admin
         .list_access(Request::new(request))
         .await

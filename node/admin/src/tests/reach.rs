@@ -45,15 +45,18 @@ async fn change(
 }
 
 async fn set_owner(admin: &Administrator, owner: &str) -> String {
-    let mut message = BucketOwner::default();
-    message.bucket = "bucket".to_owned();
-    message.owner = owner.to_owned();
+    let message = BucketOwner {
+        bucket: "bucket".to_owned(),
+        owner: owner.to_owned(),
+    };
     warnings_of(admin.set_bucket_owner(request(message))).await
 }
 
 async fn access_of_ann(admin: &Administrator) -> AccessList {
-    let mut message = ListAccessRequest::default();
-    message.user = Some("ann".to_owned());
+    let message = ListAccessRequest {
+        user: Some("ann".to_owned()),
+        ..ListAccessRequest::default()
+    };
     admin.list_access(request(message)).await.unwrap().into_inner()
 }
 
@@ -183,11 +186,13 @@ async fn creators_are_reported_as_owners() {
 async fn service_accounts_are_named_with_their_parent() {
     let (_world, admin) = cluster().await;
     admin.create_user(request(ann_with(&["bucket"]))).await.unwrap();
-    let mut account = ImportUserRequest::default();
-    account.name = "LAPTOP".to_owned();
-    account.parent = Some("ann".to_owned());
-    account.policies = vec![policy("s3:*", "bucket/*")];
-    account.session_policy = Some(policy("s3:GetObject", "bucket/*"));
+    let account = ImportUserRequest {
+        name: "LAPTOP".to_owned(),
+        parent: Some("ann".to_owned()),
+        policies: vec![policy("s3:*", "bucket/*")],
+        session_policy: Some(policy("s3:GetObject", "bucket/*")),
+        ..ImportUserRequest::default()
+    };
     let service = admin.service().unwrap();
     Box::pin(service.import_user(&account)).await.unwrap();
     assert_eq!(access_of_ann(&admin).await.service_accounts, ["LAPTOP"]);

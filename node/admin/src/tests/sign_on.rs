@@ -67,15 +67,17 @@ impl Fixture {
 }
 
 fn change(name: &str, keys: &Json) -> Request<SignOnChange> {
-    let mut message = SignOnChange::default();
-    message.name = name.to_owned();
-    message.keys = keys.to_string();
+    let message = SignOnChange {
+        name: name.to_owned(),
+        keys: keys.to_string(),
+    };
     request(message)
 }
 
 fn named(name: &str) -> Request<SignOnName> {
-    let mut message = SignOnName::default();
-    message.name = name.to_owned();
+    let message = SignOnName {
+        name: name.to_owned(),
+    };
     request(message)
 }
 

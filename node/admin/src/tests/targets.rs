@@ -80,8 +80,9 @@ async fn removal_names_the_stopped_replication() {
     }))
     .unwrap();
     admin.add_target(request(site)).await.unwrap();
-    let mut name = TargetName::default();
-    name.name = "site".to_owned();
+    let name = TargetName {
+        name: "site".to_owned(),
+    };
     let (removed, warnings) = collect(admin.remove_target(request(name.clone()))).await;
     assert!(removed.unwrap().into_inner().targets.is_empty());
     assert!(

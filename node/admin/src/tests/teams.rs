@@ -53,14 +53,17 @@ async fn create_user(admin: &Administrator, name: &str) {
 
 /// Imports a member of the group `team`, which has the policy `shared`.
 async fn import(admin: &Administrator, name: &str, text: &str) -> ImportedUser {
-    let mut group = ImportedGroup::default();
-    group.name = "team".to_owned();
-    group.policies = vec!["shared".to_owned()];
-    let mut user = ImportUserRequest::default();
-    user.name = name.to_owned();
-    user.policies = vec![text.to_owned()];
-    user.policy_names = vec!["shared".to_owned()];
-    user.groups = vec![group];
+    let group = ImportedGroup {
+        name: "team".to_owned(),
+        policies: vec!["shared".to_owned()],
+    };
+    let user = ImportUserRequest {
+        name: name.to_owned(),
+        policies: vec![text.to_owned()],
+        policy_names: vec!["shared".to_owned()],
+        groups: vec![group],
+        ..ImportUserRequest::default()
+    };
     Box::pin(admin.service().unwrap().import_user(&user))
         .await
         .unwrap()
@@ -174,15 +177,18 @@ async fn registered_key_id_is_unique() {
     create_user(&admin, "ann").await;
     create_user(&admin, "bob").await;
     let register = |user: &str, id: &str| {
-        let mut key = ImportedKey::default();
-        key.id = id.to_owned();
-        key.secret = "made-elsewhere".to_owned();
-        let mut message = RegisterAccessKeyRequest::default();
-        message.key = Some(key);
-        message.limits = Some(CreateAccessKeyRequest {
-            user: user.to_owned(),
-            ..CreateAccessKeyRequest::default()
-        });
+        let key = ImportedKey {
+            id: id.to_owned(),
+            secret: "made-elsewhere".to_owned(),
+            ..ImportedKey::default()
+        };
+        let message = RegisterAccessKeyRequest {
+            key: Some(key),
+            limits: Some(CreateAccessKeyRequest {
+                user: user.to_owned(),
+                ..CreateAccessKeyRequest::default()
+            }),
+        };
         admin.register_access_key(request(message))
     };
     for (user, is_accepted) in [("ann", true), ("ann", false), ("bob", false)] {

@@ -104,11 +104,12 @@ impl SnapshotsCommand {
                 at,
                 expires,
             } => {
-                let mut request = CreateSnapshotRequest::default();
-                request.bucket = snapshot.bucket;
-                request.name = snapshot.name;
-                request.at_ms = at;
-                request.lifetime_ms = expires;
+                let request = CreateSnapshotRequest {
+                    bucket: snapshot.bucket,
+                    name: snapshot.name,
+                    at_ms: at,
+                    lifetime_ms: expires,
+                };
                 form.write(client.create_snapshot(request).await?.get_ref(), |created| {
                     format!(
                         "created snapshot {} as of {}; S3 clients read it as bucket {}",
@@ -126,10 +127,12 @@ impl SnapshotsCommand {
             Self::Delete { snapshot, yes } => snapshot.delete(client, yes, form).await,
             Self::Schedule(arguments) => arguments.run(client, form).await,
             Self::Restore { snapshot, options } => {
-                let mut request = RestoreRequest::default();
-                request.bucket = snapshot.bucket;
-                request.snapshot = Some(snapshot.name);
-                request.overwrites = true;
+                let request = RestoreRequest {
+                    bucket: snapshot.bucket,
+                    snapshot: Some(snapshot.name),
+                    overwrites: true,
+                    ..RestoreRequest::default()
+                };
                 options.run(node, request, form).await
             }
             Self::Copy {
@@ -137,10 +140,12 @@ impl SnapshotsCommand {
                 new_bucket,
                 dry_run,
             } => {
-                let mut request = CopySnapshotRequest::default();
-                request.bucket = snapshot.bucket;
-                request.name = snapshot.name;
-                request.new_bucket = new_bucket;
+                let request = CopySnapshotRequest {
+                    bucket: snapshot.bucket,
+                    name: snapshot.name,
+                    new_bucket,
+                    ..CopySnapshotRequest::default()
+                };
                 Box::pin(copy::run(node, request, dry_run, form)).await
             }
         }
@@ -149,9 +154,11 @@ impl SnapshotsCommand {
 
 impl SnapshotArgs {
     async fn delete(self, mut client: Client, yes: bool, form: OutputFormat) -> Result<(), AdminError> {
-        let mut request = DeleteSnapshotRequest::default();
-        request.bucket = self.bucket;
-        request.name = self.name;
+        let mut request = DeleteSnapshotRequest {
+            bucket: self.bucket,
+            name: self.name,
+            ..DeleteSnapshotRequest::default()
+        };
         if !yes {
             let mut preview = request.clone();
             preview.dry_run = true;

@@ -67,14 +67,16 @@ pub(crate) struct RestoreOptions {
 
 impl UndeleteArgs {
     pub(crate) async fn at(self, transport: &Transport, form: OutputFormat) -> Result<(), AdminError> {
-        let mut request = RestoreRequest::default();
-        request.bucket = self.bucket;
-        request.at_ms = Some(self.at);
-        request.overwrites = self.overwrites;
-        request.partial = self.partial;
-        request.new_name = self.new_name;
-        request.bucket_only = self.bucket_only;
-        request.preferred_bucket_id = self.bucket_id;
+        let request = RestoreRequest {
+            bucket: self.bucket,
+            at_ms: Some(self.at),
+            overwrites: self.overwrites,
+            partial: self.partial,
+            new_name: self.new_name,
+            bucket_only: self.bucket_only,
+            preferred_bucket_id: self.bucket_id,
+            ..RestoreRequest::default()
+        };
         let node = Connection::open(transport).await?;
         if self.bucket_only {
             return Box::pin(self.options.run_bucket_only(node, request, form)).await;
@@ -189,8 +191,10 @@ impl<'a> Restore<'a> {
     }
 
     async fn next_page(&mut self, tally: &mut Tally) -> Result<(), AdminError> {
-        let mut request = RestoreObjectsRequest::default();
-        request.plan = Some(self.plan.clone());
+        let mut request = RestoreObjectsRequest {
+            plan: Some(self.plan.clone()),
+            ..RestoreObjectsRequest::default()
+        };
         request.after.clone_from(&tally.sum.next);
         request.dry_run = tally.dry_run;
         request.growth = tally.sum.growth;
@@ -344,10 +348,14 @@ mod tests {
 
     #[test]
     fn continuation_spares_writes_since_the_first_run() {
-        let mut plan = RestorePlan::default();
-        plan.bucket = "b".to_owned();
-        let mut request = RestoreRequest::default();
-        request.snapshot = Some("s".to_owned());
+        let mut plan = RestorePlan {
+            bucket: "b".to_owned(),
+            ..RestorePlan::default()
+        };
+        let mut request = RestoreRequest {
+            snapshot: Some("s".to_owned()),
+            ..RestoreRequest::default()
+        };
         assert_eq!(
             continuation(&plan, request.clone(), 5500),
             "holdfast admin snapshots restore b s"
@@ -368,11 +376,15 @@ mod tests {
 
     #[test]
     fn printed_command_stays_on_the_undeleted_bucket() {
-        let mut plan = RestorePlan::default();
-        plan.bucket_id = 7;
-        plan.is_deleted = true;
-        let mut request = RestoreRequest::default();
-        request.partial = true;
+        let mut plan = RestorePlan {
+            bucket_id: 7,
+            is_deleted: true,
+            ..RestorePlan::default()
+        };
+        let mut request = RestoreRequest {
+            partial: true,
+            ..RestoreRequest::default()
+        };
         assert!(pin_bucket(&plan, &mut request).is_ok());
         assert_eq!(
             command_line("b", &request),
@@ -384,9 +396,11 @@ mod tests {
 
     #[test]
     fn printed_command_quotes_the_prefix() {
-        let mut request = RestoreRequest::default();
-        request.at_ms = Some(1000);
-        request.remove_new = true;
+        let mut request = RestoreRequest {
+            at_ms: Some(1000),
+            remove_new: true,
+            ..RestoreRequest::default()
+        };
         for (prefix, word) in [
             ("-a/", "-a/"),
             ("it's $x", r#""it's "'$x'"#),

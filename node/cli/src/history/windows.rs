@@ -86,8 +86,10 @@ impl HistoryCommand {
 
 /// Fetches all pages.
 pub(super) async fn list(mut client: Client, bucket: Option<String>) -> Result<HistoryPage, AdminError> {
-    let mut request = ListHistoryRequest::default();
-    request.bucket = bucket;
+    let mut request = ListHistoryRequest {
+        bucket,
+        ..ListHistoryRequest::default()
+    };
     let mut all = client.list_history(request.clone()).await?.into_inner();
     while all.next.is_some() {
         request.after = all.next;
@@ -187,12 +189,13 @@ impl SetArgs {
 
 impl PurgeArgs {
     async fn run(self, mut client: Client, form: OutputFormat) -> Result<(), AdminError> {
-        let mut request = PurgeKeyRequest::default();
-        request.bucket = self.bucket;
-        request.key = self.key;
-        request.version_id = self.version_id;
-        request.from_snapshots = self.from_snapshots;
-        request.dry_run = true;
+        let mut request = PurgeKeyRequest {
+            bucket: self.bucket,
+            key: self.key,
+            version_id: self.version_id,
+            from_snapshots: self.from_snapshots,
+            dry_run: true,
+        };
         let found = client.purge_key(request.clone()).await?.into_inner();
         if self.dry_run {
             return form.write(&found, |found| show_purge("found", found));

@@ -108,8 +108,10 @@ impl Export {
     }
 
     fn user(&self, name: &str, root: Option<&str>) -> Result<ImportUserRequest, String> {
-        let mut request = ImportUserRequest::default();
-        request.name = name.to_owned();
+        let mut request = ImportUserRequest {
+            name: name.to_owned(),
+            ..ImportUserRequest::default()
+        };
         let Some(user) = self.users.get(name) else {
             if root != Some(name) {
                 return Err(format!(
@@ -205,10 +207,11 @@ impl Export {
 }
 
 fn key(id: &str, secret: &str) -> ImportedKey {
-    let mut key = ImportedKey::default();
-    key.id = id.to_owned();
-    key.secret = secret.to_owned();
-    key
+    ImportedKey {
+        id: id.to_owned(),
+        secret: secret.to_owned(),
+        ..ImportedKey::default()
+    }
 }
 
 fn read_limited(file: impl Read) -> Result<Vec<u8>, String> {

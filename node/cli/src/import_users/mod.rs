@@ -97,9 +97,11 @@ impl ImportUsersArgs {
 }
 
 fn refused(name: String, why: String) -> ImportedUser {
-    let mut user = ImportedUser::default();
-    user.name = name;
-    user.state = left_out::REFUSED.to_owned();
+    let mut user = ImportedUser {
+        name,
+        state: left_out::REFUSED.to_owned(),
+        ..ImportedUser::default()
+    };
     user.left_out.push(why);
     user
 }

@@ -252,9 +252,10 @@ async fn compare_until_complete(
 }
 
 fn named(bucket: String) -> ReplicationRequest {
-    let mut request = ReplicationRequest::default();
-    request.bucket = bucket;
-    request
+    ReplicationRequest {
+        bucket,
+        ..ReplicationRequest::default()
+    }
 }
 
 fn summary(detail: &ReplicationDetail) -> ReplicatedBucket {
@@ -284,8 +285,10 @@ mod tests {
         ] {
             let mut script = script.into_iter();
             let compare = async || {
-                let mut total = ReplicationComparison::default();
-                total.pending_since_ms = script.next().unwrap();
+                let total = ReplicationComparison {
+                    pending_since_ms: script.next().unwrap(),
+                    ..ReplicationComparison::default()
+                };
                 Ok::<_, AdminError>(total)
             };
             let total = compare_until_complete(10, timeout, compare).await.unwrap();

@@ -11,9 +11,7 @@ use serde_json::{Map, Value as Json, json};
 use crate::AdminError;
 
 fn named(name: String) -> SignOnName {
-    let mut request = SignOnName::default();
-    request.name = name;
-    request
+    SignOnName { name }
 }
 
 /// The request that sets the configuration keys in `options` that are not null, and removes those in `unset`.
@@ -26,9 +24,10 @@ fn change(name: String, options: Json, unset: &[String]) -> Result<SignOnChange,
         ));
     }
     keys.extend(unset.iter().map(|key| (key.clone(), Json::Null)));
-    let mut request = SignOnChange::default();
-    request.name = name;
-    request.keys = Json::Object(keys).to_string();
+    let request = SignOnChange {
+        name,
+        keys: Json::Object(keys).to_string(),
+    };
     Ok(request)
 }
 

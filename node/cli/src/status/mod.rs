@@ -104,12 +104,13 @@ impl Report {
 }
 
 fn finding(code: Code, what: String) -> StatusFinding {
-    let mut finding = StatusFinding::default();
-    finding.code = code.name().to_owned();
-    finding.severity = code.severity().name().to_owned();
-    finding.remedy = code.remedy().to_owned();
-    finding.what = what;
-    finding
+    StatusFinding {
+        code: code.name().to_owned(),
+        severity: code.severity().name().to_owned(),
+        remedy: code.remedy().to_owned(),
+        what,
+        ..StatusFinding::default()
+    }
 }
 
 fn survival(health: &Health) -> String {
@@ -146,9 +147,11 @@ mod tests {
                 reachable: true,
                 ..NodeStatus::default()
             });
-            let mut space = BackendSpace::default();
-            space.node = Some(name.to_owned());
-            space.free_bytes = Some(14 << 30);
+            let space = BackendSpace {
+                node: Some(name.to_owned()),
+                free_bytes: Some(14 << 30),
+                ..BackendSpace::default()
+            };
             health.spaces.push(space);
         }
         health.survivable_node_failures = Some(1);

@@ -209,10 +209,12 @@ mod tests {
             for (index, disk) in health.disks.iter_mut().enumerate() {
                 disk.backend = index.to_string();
                 disk.usable_bytes = 100;
-                let mut space = BackendSpace::default();
-                space.backend = index.to_string();
-                space.file_system = file_systems[index].map(str::to_owned);
-                space.free_bytes = Some(each);
+                let space = BackendSpace {
+                    backend: index.to_string(),
+                    file_system: file_systems[index].map(str::to_owned),
+                    free_bytes: Some(each),
+                    ..BackendSpace::default()
+                };
                 health.spaces.push(space);
             }
             assert_eq!(

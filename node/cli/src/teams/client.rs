@@ -53,8 +53,10 @@ impl Entities {
     }
 
     pub(crate) async fn all(&mut self, kind: &str) -> Result<Vec<Entity>, Status> {
-        let mut request = ListEntitiesRequest::default();
-        request.kind = kind.to_owned();
+        let mut request = ListEntitiesRequest {
+            kind: kind.to_owned(),
+            ..ListEntitiesRequest::default()
+        };
         let mut all = Vec::new();
         loop {
             let page = self.client.list_entities(request.clone()).await?.into_inner();

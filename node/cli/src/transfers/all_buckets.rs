@@ -37,11 +37,12 @@ pub(crate) async fn migrate(
 ) -> Result<(), AdminError> {
     let mut migration = Migration::default();
     for name in list(node, remote).await? {
-        let mut request = CopyBucketRequest::default();
-        request.remote = remote.to_owned();
-        request.bucket = name;
-        request.allow_public = allow_public;
-        request.dry_run = runs.dry_run;
+        let mut request = CopyBucketRequest {
+            remote: remote.to_owned(),
+            bucket: name,
+            allow_public,
+            dry_run: runs.dry_run,
+        };
         let mut bucket = copy(node, &request).await?;
         if bucket.needs_confirmation && !runs.dry_run && confirms_public(&bucket.name).await? {
             request.allow_public = true;
@@ -86,8 +87,10 @@ pub(crate) async fn migrate(
 }
 
 async fn list(node: &AdminConnection, remote: &str) -> Result<Vec<String>, AdminError> {
-    let mut request = ListRemoteBucketsRequest::default();
-    request.remote = remote.to_owned();
+    let request = ListRemoteBucketsRequest {
+        remote: remote.to_owned(),
+        ..ListRemoteBucketsRequest::default()
+    };
     let response = AccountsClient::new(node.channel())
         .list_remote_buckets(request)
         .await?;

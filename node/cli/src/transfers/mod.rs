@@ -214,9 +214,10 @@ impl Selection {
 impl Schedule {
     fn options(&self) -> TransferOptions {
         let interval = u64::try_from(self.interval.as_millis()).unwrap_or(u64::MAX);
-        let mut options = TransferOptions::default();
-        options.follow_ms = self.follow.then_some(interval);
-        options
+        TransferOptions {
+            follow_ms: self.follow.then_some(interval),
+            ..TransferOptions::default()
+        }
     }
 }
 

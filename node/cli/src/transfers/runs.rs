@@ -61,10 +61,10 @@ impl Runs {
     }
 
     fn message(&self) -> RunRequest {
-        let mut run = RunRequest::default();
-        run.transfer = Some(self.request.clone());
-        run.options = Some(self.options.clone());
-        run
+        RunRequest {
+            transfer: Some(self.request.clone()),
+            options: Some(self.options.clone()),
+        }
     }
 
     async fn start(&self, node: &AdminConnection) -> Result<Report, CallError> {

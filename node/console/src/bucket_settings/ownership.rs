@@ -86,8 +86,10 @@ fn has_limits_only(context: &ConsoleContext<'_>) -> bool {
 }
 
 pub(super) async fn save_owner(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
-    let mut request = BucketOwner::default();
-    request.bucket = bucket.to_string();
+    let mut request = BucketOwner {
+        bucket: bucket.to_string(),
+        ..BucketOwner::default()
+    };
     context.params.get("owner").trim().clone_into(&mut request.owner);
     context.call::<calls::SetBucketOwner>(request).await?;
     Ok(Done::message("Owner changed."))

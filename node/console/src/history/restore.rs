@@ -13,19 +13,20 @@ use crate::problem::Problem;
 
 pub(crate) async fn plan(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
     let form = &context.params;
-    let mut request = RestoreRequest::default();
-    request.bucket = form.text("bucket");
-    request.at_ms = form.parsed("time", time::parse)?;
-    request.until_ms = form.parsed("until", time::parse)?;
-    request.snapshot = form.optional("snapshot");
-    request.prefix = form.text("prefix");
-    request.key = form.optional("key");
-    request.overwrites = form.has("overwrites");
-    request.remove_new = form.has("remove_new");
-    request.partial = form.has("partial");
-    request.bucket_only = form.has("bucket_only");
-    request.preferred_bucket_id = form.get("id").parse().ok();
-    request.new_name = form.optional("new_name");
+    let request = RestoreRequest {
+        bucket: form.text("bucket"),
+        at_ms: form.parsed("time", time::parse)?,
+        until_ms: form.parsed("until", time::parse)?,
+        snapshot: form.optional("snapshot"),
+        prefix: form.text("prefix"),
+        key: form.optional("key"),
+        overwrites: form.has("overwrites"),
+        remove_new: form.has("remove_new"),
+        partial: form.has("partial"),
+        bucket_only: form.has("bucket_only"),
+        preferred_bucket_id: form.get("id").parse().ok(),
+        new_name: form.optional("new_name"),
+    };
     let mut plan = context
         .call::<calls::PlanRestore>(request)
         .await
@@ -101,11 +102,12 @@ async fn rules_to_confirm(
 
 async fn next_page(context: &ConsoleContext<'_>, run: &mut Run) -> Result<(), Problem> {
     let is_preview = run.stage == Stage::Previewing;
-    let mut request = RestoreObjectsRequest::default();
-    request.plan = Some(run.plan.clone());
-    request.after = run.sum.next.take();
-    request.dry_run = is_preview;
-    request.growth = run.sum.growth;
+    let request = RestoreObjectsRequest {
+        plan: Some(run.plan.clone()),
+        after: run.sum.next.take(),
+        dry_run: is_preview,
+        growth: run.sum.growth,
+    };
     run.add(context.call::<calls::RestoreObjects>(request).await?);
     if run.sum.next.is_none() {
         run.stage = if is_preview {

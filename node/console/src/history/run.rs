@@ -129,11 +129,13 @@ mod tests {
         let mut note = KeyNote::default();
         note.key.clone_from(&key);
         note.note = "n".repeat(300);
-        let mut page = RestoreProgress::default();
-        page.first_keys = vec![note.clone(); 10];
-        page.skipped = vec![note; 20];
-        page.warnings = (0..20).map(|number| format!("{number:300}")).collect();
-        page.next = Some(key.clone());
+        let page = RestoreProgress {
+            first_keys: vec![note.clone(); 10],
+            skipped: vec![note; 20],
+            warnings: (0..20).map(|number| format!("{number:300}")).collect(),
+            next: Some(key.clone()),
+            ..RestoreProgress::default()
+        };
         let mut run = Run::default();
         run.plan.request.get_or_insert_default().prefix.clone_from(&key);
         run.add(page.clone());

@@ -14,9 +14,10 @@ use crate::params::digest;
 use crate::problem::Problem;
 
 pub(super) async fn entities(context: &ConsoleContext<'_>, kind: &str) -> Result<EntityList, Problem> {
-    let mut request = ListEntitiesRequest::default();
-    request.kind = kind.to_owned();
-    request.after = context.params.optional("after");
+    let request = ListEntitiesRequest {
+        kind: kind.to_owned(),
+        after: context.params.optional("after"),
+    };
     context.call::<calls::ListEntities>(request).await
 }
 

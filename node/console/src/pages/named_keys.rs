@@ -42,8 +42,9 @@ pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Markup, Problem
 
 /// Not live, because each load scans the metadata.
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
-    let mut request = NamedKeyRequest::default();
-    request.name = context.params.text("name");
+    let request = NamedKeyRequest {
+        name: context.params.text("name"),
+    };
     let report = context.call::<calls::DescribeNamedKey>(request).await?;
     let key = report.key.unwrap_or_default();
     let content = html! {

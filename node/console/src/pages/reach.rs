@@ -8,14 +8,18 @@ use crate::context::ConsoleContext;
 use crate::html::{card, name, prose, table};
 
 pub(super) async fn of_user(context: &ConsoleContext<'_>, user: &str) -> Markup {
-    let mut request = ListAccessRequest::default();
-    request.user = Some(user.to_owned());
+    let request = ListAccessRequest {
+        user: Some(user.to_owned()),
+        ..ListAccessRequest::default()
+    };
     Box::pin(access_card(context, "What this user can reach", request)).await
 }
 
 pub(super) async fn of_bucket(context: &ConsoleContext<'_>, bucket: &str) -> Markup {
-    let mut request = ListAccessRequest::default();
-    request.bucket = Some(bucket.to_owned());
+    let request = ListAccessRequest {
+        bucket: Some(bucket.to_owned()),
+        ..ListAccessRequest::default()
+    };
     Box::pin(access_card(context, "Who can reach this bucket", request)).await
 }
 

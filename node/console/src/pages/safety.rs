@@ -92,18 +92,24 @@ mod tests {
 
     /// The verdict on a healthy cluster after `change`, with these problems.
     fn verdict_after(change: fn(&mut Health), problems: &[&str]) -> Verdict {
-        let mut health = Health::default();
-        health.survivable_node_failures = Some(1);
-        health.survivable_backend_failures = Some(1);
-        health.recovery_kit = "current".to_owned();
+        let mut health = Health {
+            survivable_node_failures: Some(1),
+            survivable_backend_failures: Some(1),
+            recovery_kit: "current".to_owned(),
+            ..Health::default()
+        };
         health.restorable.get_or_insert_default();
         change(&mut health);
-        let mut assessment = Assessment::default();
-        assessment.leader = Some("one".to_owned());
+        let mut assessment = Assessment {
+            leader: Some("one".to_owned()),
+            ..Assessment::default()
+        };
         for code in problems {
-            let mut finding = StatusFinding::default();
-            finding.code = (*code).to_owned();
-            finding.severity = "problem".to_owned();
+            let finding = StatusFinding {
+                code: (*code).to_owned(),
+                severity: "problem".to_owned(),
+                ..StatusFinding::default()
+            };
             assessment.findings.push(finding);
         }
         verdict(&health, &assessment)

@@ -98,9 +98,11 @@ mod tests {
     #[test]
     fn notes_and_problems_are_shown_as_text() {
         for severity in ["note", "problem"] {
-            let mut finding = StatusFinding::default();
-            finding.severity = severity.to_owned();
-            finding.what = "no recovery kit <yet>".to_owned();
+            let finding = StatusFinding {
+                severity: severity.to_owned(),
+                what: "no recovery kit <yet>".to_owned(),
+                ..StatusFinding::default()
+            };
             let page = page(vec![finding]);
             assert!(page.contains("no recovery kit &lt;yet&gt;"), "{page}");
             assert_eq!(page.contains("No problems found"), severity == "note");
@@ -109,14 +111,13 @@ mod tests {
 
     #[test]
     fn a_problem_of_several_nodes_is_one_line() {
-        let on = |node: &str| {
-            let mut finding = StatusFinding::default();
-            finding.code = "backend-unusable".to_owned();
-            finding.severity = "problem".to_owned();
-            finding.node = Some(node.to_owned());
-            finding.what = "cannot use east".to_owned();
-            finding.remedy = "Probe it.".to_owned();
-            finding
+        let on = |node: &str| StatusFinding {
+            code: "backend-unusable".to_owned(),
+            severity: "problem".to_owned(),
+            node: Some(node.to_owned()),
+            what: "cannot use east".to_owned(),
+            remedy: "Probe it.".to_owned(),
+            ..StatusFinding::default()
         };
         let page = page(vec![on("one"), on("two")]);
         for once in ["<details", "one, two: ", "cannot use east", "Probe it."] {

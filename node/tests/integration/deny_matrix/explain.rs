@@ -41,10 +41,12 @@ fn distinct_cases(table: &Table) -> Vec<Case> {
 fn describe(bucket: &Bucket<'_>, case: &Case, permission: Permission) -> ExplainAccessRequest {
     let fact = |name: &str| case.row.facts.get(name).map(|value| bucket.expand(value));
     let needed = case.row.permissions();
-    let mut request = ExplainAccessRequest::default();
-    request.user = Some(case.caller.user.clone());
-    request.action = permission.name().to_owned();
-    request.bucket = bucket.expand("$BUCKET");
+    let mut request = ExplainAccessRequest {
+        user: Some(case.caller.user.clone()),
+        action: permission.name().to_owned(),
+        bucket: bucket.expand("$BUCKET"),
+        ..ExplainAccessRequest::default()
+    };
     if needed.contains(&Permission::ReadHistory) {
         request.bucket.push_str("--one-s3alias");
     }

@@ -20,8 +20,10 @@ async fn listed(
     case: &Case,
     permission: Permission,
 ) -> Vec<AccessEntry> {
-    let mut request = ListAccessRequest::default();
-    request.bucket = Some(bucket.expand("$BUCKET"));
+    let request = ListAccessRequest {
+        bucket: Some(bucket.expand("$BUCKET")),
+        ..ListAccessRequest::default()
+    };
     let response = ExplainClient::new(admin.channel()).list_access(request).await;
     let mut entries = response.unwrap().into_inner().entries;
     entries.retain(|entry| {

@@ -11,12 +11,16 @@ use super::sessions::assert_all_passed;
 use super::table::{Case, Entry, Table};
 
 async fn set_group_policy(server: &Server, bucket: &Bucket<'_>, statement: Value) -> Result<(), String> {
-    let mut document = EntityText::default();
-    document.name = "matrix".to_owned();
-    document.text = bucket.expand(&json!({"Statement": statement}).to_string());
-    let mut change = EntityChange::default();
-    change.kind = "group".to_owned();
-    change.name = "staff".to_owned();
+    let document = EntityText {
+        name: "matrix".to_owned(),
+        text: bucket.expand(&json!({"Statement": statement}).to_string()),
+        ..EntityText::default()
+    };
+    let mut change = EntityChange {
+        kind: "group".to_owned(),
+        name: "staff".to_owned(),
+        ..EntityChange::default()
+    };
     change.put_documents.push(document);
     let admin = server.admin().await;
     let changed = TeamsClient::new(admin.channel()).change_entity(change).await;

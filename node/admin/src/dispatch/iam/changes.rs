@@ -84,13 +84,15 @@ async fn create(call: &Call<'_>) -> Result<Value, Status> {
         return Err(Status::invalid_argument(message));
     }
     let kind = call.kind();
-    let mut change = EntityChange::default();
-    change.name = call.required(&format!("{}Name", noun(kind)))?;
-    change.create = kind != EntityKind::User;
-    change.path = call.get("Path").filter(|path| *path != "/").map(str::to_owned);
-    change.description = call.get("Description").map(str::to_owned);
-    change.new_version = call.get("PolicyDocument").map(str::to_owned);
-    change.put_tags = tags(call);
+    let change = EntityChange {
+        name: call.required(&format!("{}Name", noun(kind)))?,
+        create: kind != EntityKind::User,
+        path: call.get("Path").filter(|path| *path != "/").map(str::to_owned),
+        description: call.get("Description").map(str::to_owned),
+        new_version: call.get("PolicyDocument").map(str::to_owned),
+        put_tags: tags(call),
+        ..EntityChange::default()
+    };
     if kind == EntityKind::User {
         let user = UserChange {
             name: change.name.clone(),
@@ -129,8 +131,9 @@ fn tags(call: &Call<'_>) -> Vec<EntityText> {
 }
 
 fn named_text(name: &str, text: &str) -> EntityText {
-    let mut item = EntityText::default();
-    item.name = name.to_owned();
-    item.text = text.to_owned();
-    item
+    EntityText {
+        name: name.to_owned(),
+        text: text.to_owned(),
+        ..EntityText::default()
+    }
 }

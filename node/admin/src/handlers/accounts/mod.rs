@@ -28,8 +28,9 @@ impl Accounts for Administrator {
     ) -> Result<Response<RemoteBuckets>, Status> {
         let service = self.service()?;
         let request = request.into_inner();
-        let mut buckets = RemoteBuckets::default();
-        buckets.names = housekeeping(source::buckets(&*service.stores, &request)).await?;
+        let buckets = RemoteBuckets {
+            names: housekeeping(source::buckets(&*service.stores, &request)).await?,
+        };
         Ok(Response::new(buckets))
     }
 

@@ -261,10 +261,12 @@ mod tests {
     }
 
     fn rights(statements: &[Value], session: Option<Value>) -> Rights {
-        let mut request = ImportUserRequest::default();
-        request.name = "bob".to_owned();
-        request.policies = vec![json!({"Statement": statements}).to_string()];
-        request.session_policy = session.map(|statement| json!({"Statement": statement}).to_string());
+        let request = ImportUserRequest {
+            name: "bob".to_owned(),
+            policies: vec![json!({"Statement": statements}).to_string()],
+            session_policy: session.map(|statement| json!({"Statement": statement}).to_string()),
+            ..ImportUserRequest::default()
+        };
         Rights::of(&request, &BTreeSet::from(["logs", "photos"]))
     }
 

@@ -214,8 +214,10 @@ storage_classes: [{name: STANDARD, backends: [cloud]}]
 
     /// In `items`, a key without a value is unset.
     fn run(kind: EditKind, name: &str, items: &str) -> Result<Json, Error> {
-        let mut edit = BackendEdit::default();
-        edit.name = name.to_owned();
+        let mut edit = BackendEdit {
+            name: name.to_owned(),
+            ..BackendEdit::default()
+        };
         (edit.set, edit.unset) = items
             .split(' ')
             .map(str::to_owned)

@@ -14,10 +14,12 @@ pub(super) fn describe(
     backend: &BackendSettings,
     changes: &[SettingChange],
 ) -> EditedBackend {
-    let mut edited = EditedBackend::default();
-    edited.backend = backend.name.to_string();
-    edited.limits = limits(new, backend);
-    edited.purpose = purpose(new, backend);
+    let mut edited = EditedBackend {
+        backend: backend.name.to_string(),
+        limits: limits(new, backend),
+        purpose: purpose(new, backend),
+        ..EditedBackend::default()
+    };
     for change in changes {
         let mut changed = ChangedSetting::default();
         changed.key.clone_from(&change.key);
@@ -29,12 +31,10 @@ pub(super) fn describe(
 }
 
 fn limits(settings: &ClusterSettings, backend: &BackendSettings) -> Vec<BackendLimit> {
-    let limit = |key: &str, amount, unit: &str| {
-        let mut limit = BackendLimit::default();
-        limit.key = key.to_owned();
-        limit.amount = amount;
-        limit.unit = unit.to_owned();
-        limit
+    let limit = |key: &str, amount, unit: &str| BackendLimit {
+        key: key.to_owned(),
+        amount,
+        unit: unit.to_owned(),
     };
     let mut limits = Vec::from_iter(backend.quota.map(|quota| limit("quota_bytes", quota, "bytes")));
     let own = settings.budgets.get(&backend.name);

@@ -35,9 +35,12 @@ impl AdminService {
         require(&self.metadata.local(), Feature::StorageClasses)?;
         let old = self.agreement.open(&present).map_err(refused)?;
         let names = self.selectable(&old, selection)?;
-        let mut selected = SelectedBackends::default();
-        selected.raises_factor =
-            selection.replication_factor.is_none() && names.len() > 1 && has_initial_factor(&old);
+        let mut selected = SelectedBackends {
+            raises_factor: selection.replication_factor.is_none()
+                && names.len() > 1
+                && has_initial_factor(&old),
+            ..SelectedBackends::default()
+        };
         let new = with_standard(&old, &names, selection.replication_factor, selected.raises_factor)?;
         self.agreement.validate(&new).map_err(refused)?;
 

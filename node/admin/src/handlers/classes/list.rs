@@ -50,20 +50,24 @@ fn totals(tables: &impl ReadTables) -> Result<ClassList, Fault> {
 
 /// Includes `STANDARD` even if it is not defined.
 fn summaries(policy: &StoragePolicy) -> BTreeMap<StorageClass, ClassSummary> {
-    let mut standard = ClassSummary::default();
-    standard.backends = policy
-        .backends
-        .iter()
-        .map(|backend| backend.name.to_string())
-        .collect();
-    standard.replication_factor = policy.replication.factor;
+    let standard = ClassSummary {
+        backends: policy
+            .backends
+            .iter()
+            .map(|backend| backend.name.to_string())
+            .collect(),
+        replication_factor: policy.replication.factor,
+        ..ClassSummary::default()
+    };
     let mut summaries = BTreeMap::from([(StorageClass::Standard, standard)]);
     for placement in policy.class_placements(None) {
-        let mut summary = ClassSummary::default();
-        summary.backends = placement.backends.iter().map(ToString::to_string).collect();
-        summary.replication_factor = placement.factor;
-        summary.erasure = placement.coding.map(|coding| coding.to_string());
-        summary.erasure_min_size = placement.coding.map(|_| placement.min_size);
+        let summary = ClassSummary {
+            backends: placement.backends.iter().map(ToString::to_string).collect(),
+            replication_factor: placement.factor,
+            erasure: placement.coding.map(|coding| coding.to_string()),
+            erasure_min_size: placement.coding.map(|_| placement.min_size),
+            ..ClassSummary::default()
+        };
         summaries.insert(placement.class, summary);
     }
     summaries

@@ -69,8 +69,9 @@ impl Classes for Administrator {
 
     async fn list_shards(&self, request: Request<ListShardsRequest>) -> Result<Response<ShardList>, Status> {
         let service = self.service()?;
-        let mut list = ShardList::default();
-        list.shards = service.shards(request.into_inner().blobs).await?;
+        let list = ShardList {
+            shards: service.shards(request.into_inner().blobs).await?,
+        };
         Ok(Response::new(list))
     }
 }

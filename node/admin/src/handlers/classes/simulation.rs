@@ -270,17 +270,17 @@ impl<'a> Simulation<'a> {
 
     fn describe(&self, name: &BackendName, before: u64, after: u64, traffic: &Counts) -> BackendPreview {
         let price = self.policy.budgets.get(name).and_then(|budget| budget.price);
-        let mut backend = BackendPreview::default();
-        backend.name = name.to_string();
-        backend.bytes_before = before;
-        backend.bytes_after = after;
-        backend.requests = traffic.requests();
-        backend.egress_bytes = traffic.egress;
-        backend.ingress_bytes = traffic.ingress;
-        backend.one_off_cost = price.map(|price| price.of_traffic(traffic));
-        backend.monthly_cost_before = price.map(|price| price.of_storage(before));
-        backend.monthly_cost_after = price.map(|price| price.of_storage(after));
-        backend
+        BackendPreview {
+            name: name.to_string(),
+            bytes_before: before,
+            bytes_after: after,
+            requests: traffic.requests(),
+            egress_bytes: traffic.egress,
+            ingress_bytes: traffic.ingress,
+            one_off_cost: price.map(|price| price.of_traffic(traffic)),
+            monthly_cost_before: price.map(|price| price.of_storage(before)),
+            monthly_cost_after: price.map(|price| price.of_storage(after)),
+        }
     }
 }
 

@@ -154,8 +154,10 @@ impl AdminService {
                 "without {name}, {why}; add a machine or change that setting first"
             )));
         }
-        let mut progress = Retirement::default();
-        progress.done = true;
+        let mut progress = Retirement {
+            done: true,
+            ..Retirement::default()
+        };
         for disk in &own_disks {
             if let Some((id, row)) = self.backend_row(&disk.name)? {
                 progress.done = false;

@@ -181,8 +181,9 @@ impl AdminService {
         let new = settings.edited(|json| plan.apply(json)).map_err(failed)?;
         self.agreement.validate(&new).map_err(refused)?;
         self.commit_settings(&present, &new).await?;
-        let mut added = AddedDisk::default();
-        added.backend = plan.added.pop().unwrap_or_default().0;
+        let added = AddedDisk {
+            backend: plan.added.pop().unwrap_or_default().0,
+        };
         // The nodes would create the record within seconds, but the caller follows it at once.
         if let Some(backend) = new.backends.last() {
             node_cluster::attachment::open::enter_backend(&self.metadata, backend)

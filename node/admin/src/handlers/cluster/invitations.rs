@@ -87,9 +87,10 @@ impl AdminService {
         };
         self.wish(admin, Command::IssueToken(issue)).await?;
         audit!(WARN, "admin.invite", %admin, invitation = %row.id, "admin invited a machine");
-        let mut invitation = Invitation::default();
-        invitation.command = format!("holdfast join {} {token}", cluster.advertise_addr);
-        invitation.id = row.id.to_string();
+        let invitation = Invitation {
+            command: format!("holdfast join {} {token}", cluster.advertise_addr),
+            id: row.id.to_string(),
+        };
         Ok(invitation)
     }
 

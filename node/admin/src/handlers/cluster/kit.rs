@@ -53,8 +53,10 @@ impl AdminService {
         self.query(|tables| require(tables, Feature::JobControl)).await?;
         let pending = self.pending_keys().await.map_err(failed)?;
         // First, so that a change in between leaves the kit marked as out of date.
-        let mut receipt = RecoveryKitReceipt::default();
-        receipt.fingerprint = hex::encode(self.kit_fingerprint(&pending).await?);
+        let mut receipt = RecoveryKitReceipt {
+            fingerprint: hex::encode(self.kit_fingerprint(&pending).await?),
+            ..RecoveryKitReceipt::default()
+        };
         let mut bundle = self.bundle().await?;
         bundle.files.extend(pending.files);
         receipt.replacement = bundle.replacement().unwrap_or_default();
@@ -65,10 +67,11 @@ impl AdminService {
         if !bundle.files.contains_key(CA_KEY) {
             bundle.create_authority().map_err(failed)?;
         }
-        let mut kit = RecoveryKit::default();
-        kit.content = bundle.to_kit().map_err(failed)?;
-        kit.receipt = Some(receipt);
-        kit.notes = self.kit_notes().await?;
+        let kit = RecoveryKit {
+            content: bundle.to_kit().map_err(failed)?,
+            receipt: Some(receipt),
+            notes: self.kit_notes().await?,
+        };
         audit!(WARN, "admin.recovery_kit", %admin, "admin fetched the recovery kit");
         Ok(kit)
     }

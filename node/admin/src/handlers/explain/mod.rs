@@ -88,13 +88,13 @@ impl AdminService {
 }
 
 fn decision(caller: String, explanation: Explanation) -> AccessDecision {
-    let mut decision = AccessDecision::default();
-    decision.caller = caller;
-    decision.allowed = explanation.is_allowed;
-    decision.cause = explanation.cause.to_owned();
-    decision.reason = explanation.reason;
-    decision.statement = explanation.statement;
-    decision
+    AccessDecision {
+        caller,
+        allowed: explanation.is_allowed,
+        cause: explanation.cause.to_owned(),
+        reason: explanation.reason,
+        statement: explanation.statement,
+    }
 }
 
 fn failed(error: api_s3::port::Error) -> Error {

@@ -119,10 +119,11 @@ fn add_returning_rules(
         .documents_in_force(tables, bucket)
         .map_err(gateway_failed)?;
     let text = |kind: DocumentKind| documents.text(kind).unwrap_or_default().to_owned();
-    let mut rules = RulesAtDeletion::default();
-    rules.policy = text(DocumentKind::Policy);
-    rules.acl = text(DocumentKind::Acl);
-    rules.lifecycle = text(DocumentKind::Lifecycle);
+    let rules = RulesAtDeletion {
+        policy: text(DocumentKind::Policy),
+        acl: text(DocumentKind::Acl),
+        lifecycle: text(DocumentKind::Lifecycle),
+    };
     plan.rules = Some(rules);
     if !documents.stored.is_empty() {
         let advice = if returns_with_objects(plan) {

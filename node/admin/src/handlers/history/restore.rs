@@ -134,9 +134,11 @@ fn check_undoable(tables: &View, scope: &RestoreScope, planned: &RestoreProgress
 }
 
 fn progress(plan: &RestorePlan, page: &RestorePage) -> RestoreProgress {
-    let mut progress = RestoreProgress::default();
-    progress.next = page.next.as_ref().map(|key| key.as_str().to_owned());
-    progress.noncurrent_left_out = page.noncurrent_left_out;
+    let mut progress = RestoreProgress {
+        next: page.next.as_ref().map(|key| key.as_str().to_owned()),
+        noncurrent_left_out: page.noncurrent_left_out,
+        ..RestoreProgress::default()
+    };
     let mut expires_at_once = false;
     for (key, step) in &page.steps {
         let (count, action) = match step {
@@ -189,8 +191,9 @@ pub(super) async fn next_second(service: &AdminService, plan: RestorePlan) -> Re
         // Only a command advances that time. This one does at most what the `history` job is about to do.
         execute(service, bucket, HistoryChange::FollowDefault).await?;
         let now = service.query(|tables| Ok(queries::clock(tables)?)).await?;
-        let mut time = HistoryTime::default();
-        time.time_ms = *second.get_or_insert((now.seconds() + 1) * 1000);
+        let time = HistoryTime {
+            time_ms: *second.get_or_insert((now.seconds() + 1) * 1000),
+        };
         if now.0 >= time.time_ms {
             return Ok(time);
         }

@@ -37,10 +37,10 @@ pub(super) fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T, Error> {
 }
 
 pub(super) fn key_note(key: &ObjectKey, text: &str) -> KeyNote {
-    let mut note = KeyNote::default();
-    note.key = key.as_str().to_owned();
-    note.note = text.to_owned();
-    note
+    KeyNote {
+        key: key.as_str().to_owned(),
+        note: text.to_owned(),
+    }
 }
 
 /// Executes a change whose preconditions the caller has checked, so that most rejections mean a race.

@@ -35,24 +35,24 @@ pub(super) fn list(tables: &View, bucket: &UsableBucket) -> Result<Vec<BucketSna
 }
 
 fn describe(bucket: &UsableBucket, name: &SnapshotName, record: &SnapshotRecord) -> BucketSnapshot {
-    let mut shown = BucketSnapshot::default();
-    shown.bucket = bucket.record.name.to_string();
-    shown.name = name.to_string();
-    shown.s3_bucket = snapshot_alias(bucket.id, &bucket.record.name, name);
-    shown.at_ms = record.at.time.0;
-    shown.expires_ms = record.expires.map(|time| time.0);
-    shown.is_scheduled = record.is_scheduled;
-    shown.position = record.at.position.to_string();
-    shown
+    BucketSnapshot {
+        bucket: bucket.record.name.to_string(),
+        name: name.to_string(),
+        s3_bucket: snapshot_alias(bucket.id, &bucket.record.name, name),
+        at_ms: record.at.time.0,
+        expires_ms: record.expires.map(|time| time.0),
+        is_scheduled: record.is_scheduled,
+        position: record.at.position.to_string(),
+    }
 }
 
 pub(super) fn describe_schedule(schedule: Schedule) -> SnapshotSchedule {
-    let mut shown = SnapshotSchedule::default();
-    shown.hourly = schedule.hourly;
-    shown.daily = schedule.daily;
-    shown.weekly = schedule.weekly;
-    shown.monthly = schedule.monthly;
-    shown
+    SnapshotSchedule {
+        hourly: schedule.hourly,
+        daily: schedule.daily,
+        weekly: schedule.weekly,
+        monthly: schedule.monthly,
+    }
 }
 
 pub(super) async fn create(
@@ -171,9 +171,10 @@ pub(super) async fn schedule(
         weekly: request.weekly.unwrap_or(previous.weekly),
         monthly: request.monthly.unwrap_or(previous.monthly),
     };
-    let mut change = ScheduleChange::default();
-    change.schedule = Some(describe_schedule(schedule));
-    change.surplus = surplus(schedule, &snapshots)?;
+    let change = ScheduleChange {
+        schedule: Some(describe_schedule(schedule)),
+        surplus: surplus(schedule, &snapshots)?,
+    };
     if !request.dry_run {
         execute(service, id, HistoryChange::SetSchedule(schedule)).await?;
         audit!(WARN, "admin.snapshot.schedule", %admin, bucket = %request.bucket, ?schedule, "admin set a snapshot schedule");

@@ -38,9 +38,11 @@ fn page(tables: &View, request: &ListHistoryRequest, now: MillisUtc) -> Result<H
     };
     ids.retain(|id| Some(*id) > after);
     ids.sort_unstable();
-    let mut page = HistoryPage::default();
-    page.default_window_ms = history::default_window(tables)?.millis;
-    page.next = ids.get(BUCKETS_PER_PAGE - 1).map(|id| id.0);
+    let mut page = HistoryPage {
+        default_window_ms: history::default_window(tables)?.millis,
+        next: ids.get(BUCKETS_PER_PAGE - 1).map(|id| id.0),
+        ..HistoryPage::default()
+    };
     for id in ids.into_iter().take(BUCKETS_PER_PAGE) {
         if let Some(record) = history::live_or_deleted_bucket(tables, id)? {
             page.buckets
@@ -52,15 +54,17 @@ fn page(tables: &View, request: &ListHistoryRequest, now: MillisUtc) -> Result<H
 
 fn describe(tables: &View, bucket: &UsableBucket, now: MillisUtc) -> Result<BucketHistory, Error> {
     let record = history::record(tables, bucket.id)?;
-    let mut shown = BucketHistory::default();
-    shown.bucket = bucket.record.name.to_string();
-    shown.bucket_id = bucket.id.0;
-    shown.window_ms = record.window_millis;
-    shown.is_protected = record.is_protected;
-    shown.follows_default = !record.has_own_window;
-    shown.earliest_ms = lookup::earliest(&record, now);
-    shown.versions = record.versions;
-    shown.bytes = history::retained_bytes(tables, bucket.id, &record)?;
+    let mut shown = BucketHistory {
+        bucket: bucket.record.name.to_string(),
+        bucket_id: bucket.id.0,
+        window_ms: record.window_millis,
+        is_protected: record.is_protected,
+        follows_default: !record.has_own_window,
+        earliest_ms: lookup::earliest(&record, now),
+        versions: record.versions,
+        bytes: history::retained_bytes(tables, bucket.id, &record)?,
+        ..BucketHistory::default()
+    };
     shown.upload_bytes = shown.bytes - record.bytes;
     shown.shortened_ms = record.shortened.map(|time| time.0);
     shown.schedule = record.schedule.map(snapshots::describe_schedule);
@@ -103,10 +107,11 @@ pub(super) async fn set(
         .await?;
         audit!(WARN, "admin.history.window", %admin, bucket = %request.bucket, previous_window_ms = previous.millis, window_ms = window.millis, is_protected = window.is_protected, "admin set a history window");
     }
-    let mut change = WindowChange::default();
-    change.previous_window_ms = previous.millis;
-    change.was_protected = previous.is_protected;
-    change.window_ms = window.millis;
-    change.is_protected = window.is_protected;
+    let change = WindowChange {
+        previous_window_ms: previous.millis,
+        was_protected: previous.is_protected,
+        window_ms: window.millis,
+        is_protected: window.is_protected,
+    };
     Ok(change)
 }

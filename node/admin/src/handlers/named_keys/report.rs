@@ -14,15 +14,17 @@ const IN_VAULT: &str = "To delete an earlier master key from Vault, raise min_de
     trim the older versions, and delete Vault's backups of them.";
 
 pub(super) fn summary(tables: &View, name: &KeyName, record: &NamedKeyRecord) -> Result<NamedKey, Fault> {
-    let mut key = NamedKey::default();
-    key.name = name.to_string();
-    key.state = match record.state {
-        NamedKeyState::Scheduled => "scheduled".to_owned(),
-        other => other.name().to_owned(),
+    let mut key = NamedKey {
+        name: name.to_string(),
+        state: match record.state {
+            NamedKeyState::Scheduled => "scheduled".to_owned(),
+            other => other.name().to_owned(),
+        },
+        versions: record.versions,
+        transit_key: (!record.transit_key.is_empty()).then(|| record.transit_key.clone()),
+        users: record.users.iter().map(ToString::to_string).collect(),
+        ..NamedKey::default()
     };
-    key.versions = record.versions;
-    key.transit_key = (!record.transit_key.is_empty()).then(|| record.transit_key.clone());
-    key.users = record.users.iter().map(ToString::to_string).collect();
     for &bucket in &record.buckets {
         key.buckets.push(bucket_label(tables, bucket)?);
     }
@@ -45,18 +47,21 @@ pub(super) fn full(
     record: &NamedKeyRecord,
     agreed: AgreedTime,
 ) -> Result<NamedKeyReport, Fault> {
-    let mut report = NamedKeyReport::default();
-    report.key = Some(summary(tables, name, record)?);
+    let mut report = NamedKeyReport {
+        key: Some(summary(tables, name, record)?),
+        ..NamedKeyReport::default()
+    };
     for found in named::usage(tables, name, agreed)? {
-        let mut usage = NamedKeyUsage::default();
-        usage.bucket = found.bucket.to_string();
-        usage.is_deleted = found.is_deleted;
-        usage.versions = found.versions;
-        usage.bytes = found.bytes;
-        usage.locked = found.locked;
-        usage.removed_versions = found.removed_versions;
-        usage.uploads = found.uploads;
-        usage.snapshots = found.snapshots.iter().map(ToString::to_string).collect();
+        let usage = NamedKeyUsage {
+            bucket: found.bucket.to_string(),
+            is_deleted: found.is_deleted,
+            versions: found.versions,
+            bytes: found.bytes,
+            locked: found.locked,
+            removed_versions: found.removed_versions,
+            uploads: found.uploads,
+            snapshots: found.snapshots.iter().map(ToString::to_string).collect(),
+        };
         report.usage.push(usage);
     }
     if name.as_str() != DEFAULT_KEY {

@@ -11,21 +11,23 @@ use raft_types::teams::{EntityKey, EntityKind, EntityRecord};
 use super::state::{Holder, HolderKind};
 
 pub(super) fn entry(entities: &Entities, holder: &Holder, bucket: &str, reach: &Reach) -> AccessEntry {
-    let mut entry = AccessEntry::default();
-    entry.holder = label(holder);
-    entry.place = if reach.keys == KeyPattern::all() {
-        bucket.to_owned()
-    } else {
-        format!("{bucket}/{}", reach.keys.as_str())
+    let mut entry = AccessEntry {
+        holder: label(holder),
+        place: if reach.keys == KeyPattern::all() {
+            bucket.to_owned()
+        } else {
+            format!("{bucket}/{}", reach.keys.as_str())
+        },
+        actions: Vec::from_iter(
+            reach
+                .permissions
+                .iter()
+                .map(|permission| permission.name().to_owned()),
+        ),
+        summary: summary(&reach.permissions),
+        source: source(&reach.source).to_owned(),
+        ..AccessEntry::default()
     };
-    entry.actions = Vec::from_iter(
-        reach
-            .permissions
-            .iter()
-            .map(|permission| permission.name().to_owned()),
-    );
-    entry.summary = summary(&reach.permissions);
-    entry.source = source(&reach.source).to_owned();
     if holder.is_disabled {
         entry.limits.push("the user is disabled".to_owned());
     } else if holder.lacks_key {

@@ -219,12 +219,13 @@ fn remedy_for(key: &AccessKeyRecord) -> Option<&'static str> {
 }
 
 fn entry(kind: &str, name: &str, state: &str, problem: &str) -> SecretEntry {
-    let mut entry = SecretEntry::default();
-    entry.kind = kind.to_owned();
-    entry.name = name.to_owned();
-    entry.state = state.to_owned();
-    entry.problem = Some(format!("{name} {problem}"));
-    entry
+    SecretEntry {
+        kind: kind.to_owned(),
+        name: name.to_owned(),
+        state: state.to_owned(),
+        problem: Some(format!("{name} {problem}")),
+        ..SecretEntry::default()
+    }
 }
 
 #[cfg(test)]

@@ -53,9 +53,11 @@ impl AdminService {
         if last.as_ref().is_none_or(|row| row.phase >= Phase::Done) {
             Box::pin(self.check_keys(&members)).await?;
         }
-        let mut preview = KeyReplacement::default();
-        preview.shut_out = request.shut_out;
-        preview.members = self.describe_members(&members)?;
+        let mut preview = KeyReplacement {
+            shut_out: request.shut_out,
+            members: self.describe_members(&members)?,
+            ..KeyReplacement::default()
+        };
         if request.dry_run {
             return Ok(preview);
         }
@@ -181,11 +183,11 @@ impl AdminService {
             .filter(|(_, node)| !node.leaving)
             .map(|(_, node)| {
                 let found = members.iter().find(|member| member.name == node.name);
-                let mut member = ReplacementMember::default();
-                member.name = node.name.to_string();
-                member.address = node.address;
-                member.public_key = found.map(|it| it.public_key.to_string()).unwrap_or_default();
-                member
+                ReplacementMember {
+                    name: node.name.to_string(),
+                    address: node.address,
+                    public_key: found.map(|it| it.public_key.to_string()).unwrap_or_default(),
+                }
             });
         Ok(described.collect())
     }

@@ -50,10 +50,12 @@ pub(super) fn summary(gateway: &Gateway, view: &View, id: BucketId) -> Result<Re
     let bucket = queries::bucket(view, id)?;
     let state = status(view, id, SystemClock.now())?;
     let (bucket, state) = bucket.zip(state).ok_or_else(unreplicated)?;
-    let mut summary = ReplicatedBucket::default();
-    summary.bucket = bucket.name.to_string();
-    summary.role = state.site.role.map_or("source", role_name).to_owned();
-    summary.destination = state.site.is_covered().then(|| "the other site".to_owned());
+    let mut summary = ReplicatedBucket {
+        bucket: bucket.name.to_string(),
+        role: state.site.role.map_or("source", role_name).to_owned(),
+        destination: state.site.is_covered().then(|| "the other site".to_owned()),
+        ..ReplicatedBucket::default()
+    };
     if let Some(rules) = setup::rules(view, id)? {
         let targets = &gateway.targets;
         let destination = targets.destination(&bucket, rules.role_name(), rules.destination());
@@ -234,8 +236,10 @@ fn stored_detail(
     peer: Option<&PeerSite>,
 ) -> Result<(ReplicationDetail, bool), Error> {
     let site = replication::site(view, id)?.unwrap_or_default();
-    let mut detail = ReplicationDetail::default();
-    detail.clock_ms = queries::clock(view)?.0;
+    let mut detail = ReplicationDetail {
+        clock_ms: queries::clock(view)?.0,
+        ..ReplicationDetail::default()
+    };
     let own = detail.summary.insert(summary(gateway, view, id)?);
     // The job may not have noticed yet that the other side was restored.
     let compared = site.compared.as_ref().and_then(|last| last.instance.as_ref());
@@ -296,11 +300,11 @@ fn unsent(row: &PendingRecord, version: impl ToString) -> UnreplicatedVersion {
 }
 
 fn listed(key: &ObjectKey, version: impl ToString, reason: &str) -> UnreplicatedVersion {
-    let mut shown = UnreplicatedVersion::default();
-    shown.key = key.as_str().to_owned();
-    shown.version = version.to_string();
-    shown.reason = line(reason);
-    shown
+    UnreplicatedVersion {
+        key: key.as_str().to_owned(),
+        version: version.to_string(),
+        reason: line(reason),
+    }
 }
 
 pub(super) async fn verify(

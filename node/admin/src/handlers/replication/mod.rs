@@ -28,8 +28,9 @@ type Reply<T> = Result<Response<T>, Status>;
 #[tonic::async_trait]
 impl Replication for Administrator {
     async fn list_replication(&self, _: Request<ListReplicationRequest>) -> Reply<ReplicationList> {
-        let mut list = ReplicationList::default();
-        list.buckets = inspect::summaries(self.service()?).boxed().await?;
+        let list = ReplicationList {
+            buckets: inspect::summaries(self.service()?).boxed().await?,
+        };
         Ok(Response::new(list))
     }
 

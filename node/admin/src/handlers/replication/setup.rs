@@ -143,12 +143,16 @@ fn new_rule(
 }
 
 fn target(request: &ReplicationSetup, name: &PrincipalName) -> AddTargetRequest {
-    let mut grant = TargetGrant::default();
-    grant.bucket = Some(request.bucket.clone());
+    let mut grant = TargetGrant {
+        bucket: Some(request.bucket.clone()),
+        ..TargetGrant::default()
+    };
     grant.destination.clone_from(&request.destination);
-    let mut target = AddTargetRequest::default();
-    target.name = name.to_string();
-    target.r#type = "s3".to_owned();
+    let mut target = AddTargetRequest {
+        name: name.to_string(),
+        r#type: "s3".to_owned(),
+        ..AddTargetRequest::default()
+    };
     target.endpoint.clone_from(&request.endpoint);
     target.region.clone_from(&request.region);
     target.access_key_id = request.key.as_ref().map(|key| key.access_key_id.clone());

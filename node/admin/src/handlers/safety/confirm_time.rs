@@ -73,10 +73,12 @@ impl AdminService {
                 moment(clocks.agreed.0)
             )));
         }
-        let mut shown = TimeConfirmation::default();
-        shown.agreed_ms = clocks.agreed.0;
-        shown.expiry_ms = clocks.expiry.0;
-        shown.lock_rewind_ms = lock_clock.map_or(0, |time| time.0.saturating_sub(clocks.agreed.0));
+        let shown = TimeConfirmation {
+            agreed_ms: clocks.agreed.0,
+            expiry_ms: clocks.expiry.0,
+            lock_rewind_ms: lock_clock.map_or(0, |time| time.0.saturating_sub(clocks.agreed.0)),
+            ..TimeConfirmation::default()
+        };
         Ok((clocks, shown))
     }
 }

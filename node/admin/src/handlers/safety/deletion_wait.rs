@@ -46,24 +46,26 @@ impl AdminService {
         DELETIONS.clone_into(&mut job.name);
         for (id, name) in self.waiting_backends(tables)? {
             let counters = queries::backend_counters(tables, id)?;
-            let mut work = HeldWork::default();
-            work.action = format!(
-                "delete garbage from {name}; if this cluster is a copy, its original loses that data"
-            );
-            work.items = counters.garbage;
-            work.bytes = counters.garbage_bytes;
+            let mut work = HeldWork {
+                action: format!(
+                    "delete garbage from {name}; if this cluster is a copy, its original loses that data"
+                ),
+                items: counters.garbage,
+                bytes: counters.garbage_bytes,
+            };
             job.work.push(work);
 
             // Only the leader knows whether a request for a sweep is waiting.
             let kept = KeptReplicas::read(tables, id)?.total();
             if kept.replicas > 0 {
-                let mut work = HeldWork::default();
-                work.action = format!(
-                    "delete the replicas that no metadata refers to from {name}, if `jobs run sweep` or a removal has \
+                let work = HeldWork {
+                    action: format!(
+                        "delete the replicas that no metadata refers to from {name}, if `jobs run sweep` or a removal has \
                      requested that"
-                );
-                work.items = kept.replicas;
-                work.bytes = kept.bytes;
+                    ),
+                    items: kept.replicas,
+                    bytes: kept.bytes,
+                };
                 job.work.push(work);
             }
         }

@@ -108,11 +108,11 @@ impl<'a> Count<'a> {
     }
 
     fn finish(self, name: &str) -> HeldJob {
-        let mut job = HeldJob::default();
-        job.name = name.to_owned();
-        job.work = self.work.into_values().collect();
-        job.partial = self.is_partial;
-        job
+        HeldJob {
+            name: name.to_owned(),
+            work: self.work.into_values().collect(),
+            partial: self.is_partial,
+        }
     }
 
     fn add(&mut self, action: &str, items: u64, bytes: u64) {

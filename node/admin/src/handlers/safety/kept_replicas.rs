@@ -72,11 +72,13 @@ impl AdminService {
             let stored = KeptReplicas::read(&self.metadata.local(), backend)?;
             found = std::cmp::max_by_key(found, stored.total(), |count| count.bytes);
         }
-        let mut count = KeptReplicaCount::default();
-        count.backend = row.name.to_string();
-        count.replicas = found.replicas;
-        count.bytes = found.bytes;
-        count.partial = !is_complete;
+        let mut count = KeptReplicaCount {
+            backend: row.name.to_string(),
+            replicas: found.replicas,
+            bytes: found.bytes,
+            partial: !is_complete,
+            ..KeptReplicaCount::default()
+        };
         let wait = self.backends.deletion_wait(&self.metadata.local());
         count.waits = wait?.contains(backend);
         Ok(count)

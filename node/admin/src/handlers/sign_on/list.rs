@@ -6,47 +6,47 @@ use node_config::{
 };
 
 pub(super) fn settings(oidc: &OidcSettings) -> SignOnSettings {
-    let mut message = SignOnSettings::default();
-    message.issuers = oidc.issuers.iter().map(issuer).collect();
-    message.roles = oidc.roles.iter().map(|item| role(oidc, item)).collect();
-    message
+    SignOnSettings {
+        issuers: oidc.issuers.iter().map(issuer).collect(),
+        roles: oidc.roles.iter().map(|item| role(oidc, item)).collect(),
+    }
 }
 
 fn issuer(issuer: &IssuerSettings) -> SignOnIssuer {
-    let mut message = SignOnIssuer::default();
-    message.name = issuer.name.clone();
-    message.display_name = issuer.display_name.clone();
-    message.url = issuer.url.clone();
-    message.audiences = issuer.audiences.clone();
-    message.client_id = issuer.client_id.clone();
-    message.disabled = issuer.disabled;
-    message
+    SignOnIssuer {
+        name: issuer.name.clone(),
+        display_name: issuer.display_name.clone(),
+        url: issuer.url.clone(),
+        audiences: issuer.audiences.clone(),
+        client_id: issuer.client_id.clone(),
+        disabled: issuer.disabled,
+    }
 }
 
 fn role(oidc: &OidcSettings, role: &RoleSettings) -> SignOnRole {
-    let mut message = SignOnRole::default();
-    message.name = role.name.clone();
-    message.issuer = role.issuer.clone();
-    message.conditions = role.conditions.iter().map(condition).collect();
-    message.buckets = match &role.allowed {
-        AllowedBuckets::All => vec!["*".to_owned()],
-        AllowedBuckets::Named(names) => names.iter().map(ToString::to_string).collect(),
-    };
-    message.create_buckets = role.creation == BucketCreation::Allowed;
-    message.actions = role
-        .scope
-        .actions
-        .iter()
-        .map(|action| action.name().to_owned())
-        .collect();
-    message.groups = role.groups.clone();
-    message.scopes = role.scope.scopes.clone();
-    message.admin_role = role.admin_role.map(|role| role.name().to_owned());
-    message.max_session_ms = role.max_session.as_millis() as u64;
-    message.request_rate = role.request_rate.unwrap_or(0);
-    message.quota_bytes = role.quota_bytes.unwrap_or(0);
-    message.status = status(oidc, role).to_owned();
-    message
+    SignOnRole {
+        name: role.name.clone(),
+        issuer: role.issuer.clone(),
+        conditions: role.conditions.iter().map(condition).collect(),
+        buckets: match &role.allowed {
+            AllowedBuckets::All => vec!["*".to_owned()],
+            AllowedBuckets::Named(names) => names.iter().map(ToString::to_string).collect(),
+        },
+        create_buckets: role.creation == BucketCreation::Allowed,
+        actions: role
+            .scope
+            .actions
+            .iter()
+            .map(|action| action.name().to_owned())
+            .collect(),
+        groups: role.groups.clone(),
+        scopes: role.scope.scopes.clone(),
+        admin_role: role.admin_role.map(|role| role.name().to_owned()),
+        max_session_ms: role.max_session.as_millis() as u64,
+        request_rate: role.request_rate.unwrap_or(0),
+        quota_bytes: role.quota_bytes.unwrap_or(0),
+        status: status(oidc, role).to_owned(),
+    }
 }
 
 fn status(oidc: &OidcSettings, role: &RoleSettings) -> &'static str {
@@ -60,8 +60,8 @@ fn status(oidc: &OidcSettings, role: &RoleSettings) -> &'static str {
 }
 
 fn condition(condition: &ClaimCondition) -> SignOnCondition {
-    let mut message = SignOnCondition::default();
-    message.claim = condition.claim.clone();
-    message.values = condition.values.clone();
-    message
+    SignOnCondition {
+        claim: condition.claim.clone(),
+        values: condition.values.clone(),
+    }
 }

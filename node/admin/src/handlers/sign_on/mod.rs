@@ -81,8 +81,9 @@ impl Administrator {
     async fn edit_sign_on(&self, request: Request<String>, kind: Kind, edit: Edit) -> Reply {
         let admin = authenticated_caller(&request)?;
         let service = self.service()?;
-        let mut item = SignOnName::default();
-        item.name = request.into_inner();
+        let mut item = SignOnName {
+            name: request.into_inner(),
+        };
         let before = service.query(|tables| Ok(tables.clone())).await?;
         Box::pin(service.edit_oidc(kind, &item.name, &edit)).await?;
         audit!(INFO, "admin.sign_on_change", %admin, kind = kind.name(), item = %item.name, change = %edit.summary(), "admin changed an issuer or role");

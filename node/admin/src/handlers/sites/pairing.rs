@@ -36,9 +36,10 @@ pub(super) async fn invite(service: &AdminService, request: &SitePairing) -> Res
         ..sealed(service, &token)?
     });
     control::store_link(service, before.as_mut(), &mut pair).await?;
-    let mut invitation = SiteInvitation::default();
-    invitation.token = BASE64_URL_SAFE_NO_PAD.encode(token.encode());
-    invitation.expires_ms = expires.0;
+    let invitation = SiteInvitation {
+        token: BASE64_URL_SAFE_NO_PAD.encode(token.encode()),
+        expires_ms: expires.0,
+    };
     Ok(invitation)
 }
 

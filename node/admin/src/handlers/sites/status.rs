@@ -202,8 +202,10 @@ pub(super) fn describe(service: &AdminService, pair: &PairRecord) -> Result<Site
 
 /// The result of a command. It leaves out problems, because a new primary has compared nothing yet.
 pub(super) async fn stored(service: &AdminService) -> Result<SiteStatus, Error> {
-    let mut status = SiteStatus::default();
-    status.role = "unpaired".to_owned();
+    let mut status = SiteStatus {
+        role: "unpaired".to_owned(),
+        ..SiteStatus::default()
+    };
     if let Some(pair) = control::read(service).await? {
         status = describe(service, &pair)?;
         status.problems.clear();

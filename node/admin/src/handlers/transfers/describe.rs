@@ -53,17 +53,21 @@ pub(super) fn status(
     key: &TransferKey,
     row: &TransferRecord,
 ) -> Result<TransferStatus, Error> {
-    let mut options = TransferOptions::default();
-    options.update = row.spec.updates;
-    options.deletes = row.spec.deletes;
-    options.versions = row.spec.copies_versions;
-    options.follow_ms = is_following(row).then_some(row.spec.follow_ms);
+    let mut options = TransferOptions {
+        update: row.spec.updates,
+        deletes: row.spec.deletes,
+        versions: row.spec.copies_versions,
+        follow_ms: is_following(row).then_some(row.spec.follow_ms),
+        ..TransferOptions::default()
+    };
     options.source_bucket.clone_from(&row.spec.source_bucket);
-    let mut status = TransferStatus::default();
-    status.transfer = Some(describe(tables, key, row)?);
-    status.options = Some(options);
-    status.lag_ms = lag_ms(row, SystemClock.now().0);
-    status.deleted = row.progress.deleted;
+    let status = TransferStatus {
+        transfer: Some(describe(tables, key, row)?),
+        options: Some(options),
+        lag_ms: lag_ms(row, SystemClock.now().0),
+        deleted: row.progress.deleted,
+        ..TransferStatus::default()
+    };
     Ok(status)
 }
 

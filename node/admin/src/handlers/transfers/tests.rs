@@ -66,15 +66,16 @@ impl Fixture {
     /// `place` is a store, a colon and a prefix.
     async fn start(&self, kind: &str, place: &str, options: Value) -> Result<TransferStatus, String> {
         let (store, prefix) = place.split_once(':').unwrap();
-        let mut run = RunRequest::default();
-        run.transfer = Some(TransferRequest {
-            kind: kind.to_owned(),
-            bucket: "bucket".to_owned(),
-            store: store.to_owned(),
-            prefix: prefix.to_owned(),
-            ..Default::default()
-        });
-        run.options = Some(serde_json::from_value::<TransferOptions>(options).unwrap());
+        let run = RunRequest {
+            transfer: Some(TransferRequest {
+                kind: kind.to_owned(),
+                bucket: "bucket".to_owned(),
+                store: store.to_owned(),
+                prefix: prefix.to_owned(),
+                ..Default::default()
+            }),
+            options: Some(serde_json::from_value::<TransferOptions>(options).unwrap()),
+        };
         let started = self.admin.start_run(authenticated(run)).await;
         started
             .map(tonic::Response::into_inner)
@@ -146,9 +147,11 @@ async fn cutover_ends_following() {
     node.start("migrate", "old:", json!({"update": true, "follow_ms": 1000}))
         .await
         .unwrap();
-    let mut verify = VerifyTransferRequest::default();
-    verify.bucket = "bucket".to_owned();
-    verify.id = 1;
+    let verify = VerifyTransferRequest {
+        bucket: "bucket".to_owned(),
+        id: 1,
+        ..VerifyTransferRequest::default()
+    };
     let comparison = node.admin.verify_transfer(authenticated(verify)).await.unwrap();
     assert!(comparison.get_ref().obstacles[0].contains("cutover"));
 

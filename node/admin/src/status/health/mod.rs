@@ -364,11 +364,13 @@ impl<'a> Findings<'a> {
                 );
                 self.add_about(Code::DiskFull, name, what);
             }
-            let mut usage = DiskUsage::default();
-            usage.backend = name.to_owned();
-            usage.used_bytes = backend.used();
-            usage.usable_bytes = disk.usable;
-            usage.reserve_bytes = disk.reserve;
+            let usage = DiskUsage {
+                backend: name.to_owned(),
+                used_bytes: backend.used(),
+                usable_bytes: disk.usable,
+                reserve_bytes: disk.reserve,
+                ..DiskUsage::default()
+            };
             self.health.disks.push(usage);
         }
         // `pack` fills one backend after the other by design.
@@ -419,9 +421,10 @@ impl<'a> Findings<'a> {
     fn key_destructions(&mut self) -> Result<(), Fault> {
         for (name, key) in named_keys::all(self.view)? {
             if let (NamedKeyState::Scheduled, Some(due)) = (key.state, key.destruction) {
-                let mut pending = KeyDestruction::default();
-                pending.key = name.to_string();
-                pending.due_ms = due.0;
+                let pending = KeyDestruction {
+                    key: name.to_string(),
+                    due_ms: due.0,
+                };
                 self.health.key_destructions.push(pending);
             }
         }

@@ -220,8 +220,10 @@ mod tests {
             }),
         ];
         for (code, cause) in table {
-            let mut health = Health::default();
-            health.survivable_backend_failures = Some(0);
+            let mut health = Health {
+                survivable_backend_failures: Some(0),
+                ..Health::default()
+            };
             assert!(of_figures(&health).is_empty());
             cause(&mut health);
             let codes: Vec<_> = of_figures(&health).iter().map(|note| note.code).collect();

@@ -41,8 +41,10 @@ impl Findings<'_> {
         let window_start = now.saturating_sub(config.restore_window.as_millis() as u64);
         let is_shortened = floor.time_ms > window_start.max(position.since_ms) && !floor.reason.is_empty();
         // A shortened span is no problem: it outlasts its cause, and an operator cannot extend it.
-        let mut span = RestorableSpan::default();
-        span.since_ms = position.since_ms.max(floor.time_ms);
+        let mut span = RestorableSpan {
+            since_ms: position.since_ms.max(floor.time_ms),
+            ..RestorableSpan::default()
+        };
         span.until_ms = position.newest_ms().max(span.since_ms);
         span.shortened_because = is_shortened.then_some(floor.reason);
         if position.has_gap && position.since_ms > window_start.max(floor.time_ms) {

@@ -12,8 +12,10 @@ impl Findings<'_> {
         let is_size_known = backend
             .disk
             .is_some_and(|disk| disk.total > 0 && !disk.lacks_inodes);
-        let mut space = BackendSpace::default();
-        space.backend = backend.row.name.to_string();
+        let mut space = BackendSpace {
+            backend: backend.row.name.to_string(),
+            ..BackendSpace::default()
+        };
         let policy = self.service.backends.policy();
         let listed = policy
             .backends

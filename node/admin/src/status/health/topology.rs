@@ -17,10 +17,11 @@ use crate::handlers::holders::{Holders, Spread};
 impl Findings<'_> {
     pub(super) fn links(&mut self) {
         for found in self.service.metadata.handle().links() {
-            let mut link = NodeLink::default();
-            link.from = found.from;
-            link.to = found.to;
-            link.round_trip_us = found.round_trip.map(|time| time.as_micros() as u64);
+            let link = NodeLink {
+                from: found.from,
+                to: found.to,
+                round_trip_us: found.round_trip.map(|time| time.as_micros() as u64),
+            };
             self.health.links.push(link);
         }
     }

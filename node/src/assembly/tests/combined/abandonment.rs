@@ -72,8 +72,10 @@ fn versions_in(losses: &Value) -> Vec<Name> {
 
 /// Reads the warnings that the removal prints to standard error.
 fn announces_salvage(world: &World, backend: &str) -> bool {
-    let mut change = RedundancyChange::default();
-    change.without = Some(backend.to_owned());
+    let change = RedundancyChange {
+        without: Some(backend.to_owned()),
+        ..RedundancyChange::default()
+    };
     let effect =
         world.call_admin(async |node| SafetyClient::new(node.channel()).preview_redundancy(change).await);
     let warnings = effect.unwrap().into_inner().moves.unwrap().warnings;

@@ -116,8 +116,10 @@ impl World {
         let request: RestoreRequest = serde_json::from_value(request).unwrap();
         let outcome = self.call_admin(async |node| {
             let mut client = HistoryClient::new(node.channel());
-            let mut page = RestoreObjectsRequest::default();
-            page.plan = Some(client.plan_restore(request).await?.into_inner());
+            let page = RestoreObjectsRequest {
+                plan: Some(client.plan_restore(request).await?.into_inner()),
+                ..RestoreObjectsRequest::default()
+            };
             client.restore_objects(page).await
         });
         Ok(outcome

@@ -105,8 +105,10 @@ fn is_opened(world: &World, bucket: &str) -> bool {
 fn assert_publish_keeps_access(world: &mut World, bucket: &str) {
     let website = format!("/{bucket}?website=");
     assert_eq!(world.get(&website).status, 404);
-    let mut request = PublishWebsiteRequest::default();
-    request.bucket = bucket.to_owned();
+    let request = PublishWebsiteRequest {
+        bucket: bucket.to_owned(),
+        ..PublishWebsiteRequest::default()
+    };
     let done = world.call_admin(async |node| {
         WebsitesClient::new(node.channel())
             .publish_website(request)
@@ -327,15 +329,17 @@ fn partial_undelete_returns_what_cuts_within_one_second_leave() {
 
     let request = json!({"bucket": "team", "at_ms": start, "partial": true});
     let mut request: RestoreRequest = serde_json::from_value(request).unwrap();
-    let mut page = RestoreObjectsRequest::default();
-    page.plan = world.call_admin(async |node| {
-        let mut client = HistoryClient::new(node.channel());
-        let plan = client.plan_restore(request.clone()).await.unwrap();
-        request.remove_new = true;
-        let refusal = client.plan_restore(request).await.unwrap_err();
-        assert!(refusal.message().contains("--remove-new"), "{refusal}");
-        Some(plan.into_inner())
-    });
+    let page = RestoreObjectsRequest {
+        plan: world.call_admin(async |node| {
+            let mut client = HistoryClient::new(node.channel());
+            let plan = client.plan_restore(request.clone()).await.unwrap();
+            request.remove_new = true;
+            let refusal = client.plan_restore(request).await.unwrap_err();
+            assert!(refusal.message().contains("--remove-new"), "{refusal}");
+            Some(plan.into_inner())
+        }),
+        ..RestoreObjectsRequest::default()
+    };
     world.cut_history("team", start + 150);
     let done = world.call_admin(async |node| {
         let mut client = HistoryClient::new(node.channel());
