@@ -21,7 +21,6 @@ mod checksum;
 mod conditions;
 mod configuration;
 mod copy;
-pub mod current;
 mod denial;
 mod error;
 pub mod feed;
@@ -72,7 +71,7 @@ pub use object::{
     ByteRange, CreatedUpload, DeleteObject, DeletedObject, Encryption, FindObject, Found, ObjectInfo,
     ObjectMetadata, PartSpan, PutObject, StoredObject,
 };
-pub use operation::released::Operation;
+pub use operation::Operation;
 pub use session::{MAX_SESSION_TOKEN_BYTES, SESSION_KEY_PREFIX, Session, SessionError, SessionParent};
 pub use versions::{
     BucketSettings, DeleteVersion, ListVersions, ListedVersion, VersionContent, VersionPage, Versioning,

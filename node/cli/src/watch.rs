@@ -8,7 +8,7 @@ use std::time::Duration;
 use api_admin::AdminConnection;
 use api_admin::proto::diagnosis_client::DiagnosisClient;
 use api_admin::proto::{NodeRequests, RequestTotal, RequestWatch, TracedRequest};
-use api_s3::port::current::Operation;
+use api_s3::port::Operation;
 use clap::Args;
 use node_common::human::printable;
 use node_config::parse_duration;

@@ -10,7 +10,7 @@ use super::code::ErrorCode;
 use super::error::S3Error;
 use super::reply::Reply;
 use crate::documents::BucketDocuments;
-use crate::port::current::Operation;
+use crate::port::Operation;
 
 /// Adds the headers that the bucket's rules give a request. `Vary` is added without an `Origin` too, so that a cache
 /// does not serve that response to a script.

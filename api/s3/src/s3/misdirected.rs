@@ -10,8 +10,7 @@ use super::error::S3Error;
 use super::request::Query;
 use super::service::Inner;
 use crate::documents::Permission;
-use crate::port::current::Operation;
-use crate::port::{BucketName, Caller, ObjectGateway, RequestInfo, Resource};
+use crate::port::{BucketName, Caller, ObjectGateway, Operation, RequestInfo, Resource};
 
 const BY_HOST_NAME: &str = "To name a bucket in the host name, an operator must set server.domain. Or switch the client to path-style addressing.";
 

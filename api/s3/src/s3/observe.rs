@@ -16,27 +16,22 @@ use super::code::ErrorCode;
 use super::error::S3Error;
 use super::incoming::Progress;
 use super::shares;
-use crate::port::{BucketName, ObjectKey, Operation, RequestId, current};
+use crate::port::{BucketName, ObjectKey, Operation, RequestId};
 
 /// Notified when a request ends. The node turns the record into log lines and metrics.
 ///
 /// Called on the connection's task: must not block.
 pub trait RequestObserver: Send + Sync + 'static {
-    /// Called when the response is complete or the client has disconnected.
+    /// Called inside the request's span, when the response is complete or the client has disconnected.
     fn finished(&self, record: &RequestRecord);
 
-    /// Called instead of [`finished`](Self::finished), inside the request's span.
-    fn finished_with(&self, record: &RequestRecord, _details: &RequestDetails) {
-        self.finished(record);
-    }
-
     /// Called when a request begins and when its user is known. If the result records its waits, also in between.
-    fn progressed(&self, _record: &RequestRecord, _details: &RequestDetails) -> Timings {
+    fn progressed(&self, _record: &RequestRecord) -> Timings {
         Timings::default()
     }
 }
 
-/// What the access log needs beyond a [`RequestRecord`]. The texts come from the client.
+/// What the access log needs to explain a request. The texts come from the client.
 #[derive(Debug, Clone, Default)]
 pub struct RequestDetails {
     /// The client's address, if the listener put an `IpAddr` into the request's extensions.
@@ -51,8 +46,6 @@ pub struct RequestDetails {
     pub unsupported: Option<String>,
     /// The action of an STS request, which has no [`Operation`]; `unknown` if it names none that is served.
     pub sts_action: Option<&'static str>,
-    /// The operation. For one that is newer than release 0.3.0, the record has only a stand-in.
-    pub operation: Option<current::Operation>,
 }
 
 impl RequestDetails {
@@ -164,6 +157,8 @@ pub struct RequestRecord {
     pub duration: Duration,
     /// How it ended.
     pub ending: Ending,
+    /// The client, and the cause of a refusal.
+    pub details: RequestDetails,
 }
 
 /// How a request ended.
@@ -179,7 +174,6 @@ pub enum Ending {
 pub(crate) struct Watch {
     observer: Arc<dyn RequestObserver>,
     record: RequestRecord,
-    details: RequestDetails,
     span: Span,
     timings: Timings,
     pub(crate) requester: Requester,
@@ -214,6 +208,10 @@ impl Watch {
             first_byte: Duration::ZERO,
             duration: Duration::ZERO,
             ending: Ending::Aborted,
+            details: RequestDetails {
+                client: parts.extensions.get().copied(),
+                ..RequestDetails::default()
+            },
         };
         let requester = parts.extensions.get::<Requester>().cloned();
         let requester = requester.unwrap_or_else(|| Requester::new(None, Duration::ZERO));
@@ -221,10 +219,6 @@ impl Watch {
         Self {
             observer,
             record,
-            details: RequestDetails {
-                client: parts.extensions.get().copied(),
-                ..RequestDetails::default()
-            },
             span: raft_trace::current(),
             timings: Timings::default(),
             client: Timer::default(),
@@ -237,7 +231,7 @@ impl Watch {
 
     /// Starts to record waits, if the observer wants them.
     pub(crate) fn start_timings(&mut self) -> Timings {
-        self.timings = self.observer.progressed(&self.record, &self.details);
+        self.timings = self.observer.progressed(&self.record);
         self.timings
             .add(Cause::Admission, self.requester.admission_wait());
         self.client = self.timings.clone().timer(|| Cause::Client);
@@ -263,7 +257,7 @@ impl Watch {
 
     /// Lists the request among the running ones until it is dropped.
     pub(crate) fn report_running(&self) {
-        self.observer.progressed(&self.record, &self.details);
+        self.observer.progressed(&self.record);
     }
 
     fn report_progress(&self) {
@@ -277,24 +271,23 @@ impl Watch {
         &mut self.record
     }
 
-    pub(crate) fn set_operation(&mut self, operation: current::Operation) {
-        self.record.operation = Some(operation.released());
-        self.details.operation = Some(operation);
+    pub(crate) fn set_operation(&mut self, operation: Operation) {
+        self.record.operation = Some(operation);
         self.report_progress();
     }
 
     pub(crate) fn set_sts_action(&mut self, action: &'static str) {
-        self.details.sts_action = Some(action);
+        self.record.details.sts_action = Some(action);
     }
 
     pub(crate) fn is_sts(&self) -> bool {
-        self.details.sts_action.is_some()
+        self.record.details.sts_action.is_some()
     }
 
     pub(crate) fn failed(&mut self, error: &S3Error, parts: &Parts) {
         self.record.error = Some(error.code());
-        self.details
-            .note(error, parts, self.record.unauthenticated.is_some());
+        let is_unauthenticated = self.record.unauthenticated.is_some();
+        self.record.details.note(error, parts, is_unauthenticated);
     }
 
     /// Whether the request's body was read to its end.
@@ -326,8 +319,7 @@ impl Drop for Watch {
         self.record.bytes_in = self.body.as_ref().map_or(0, |body| body.bytes());
         self.record.duration = self.started.age();
         self.record.first_byte = self.first_byte.unwrap_or(self.record.duration);
-        self.span
-            .in_scope(|| self.observer.finished_with(&self.record, &self.details));
+        self.span.in_scope(|| self.observer.finished(&self.record));
     }
 }
 

@@ -7,7 +7,7 @@ use http::{Method, Request, StatusCode};
 
 use super::error::S3Error;
 use super::observe::{RequestObserver, Watch};
-use crate::port::{BucketName, Caller, Error, ObjectKey, RequestInfo, current};
+use crate::port::{BucketName, Caller, Error, ObjectKey, RequestInfo};
 
 /// A call in progress. It is reported when dropped: as aborted, unless it has finished.
 pub struct ObservedCall(Box<Watch>);
@@ -36,11 +36,6 @@ impl ObservedCall {
         record.user = Some(Arc::clone(caller.user()));
         watch.report_running();
         Self(Box::new(watch))
-    }
-
-    /// Names an operation that is newer than release 0.3.0.
-    pub fn set_operation(&mut self, operation: current::Operation) {
-        self.0.set_operation(operation);
     }
 
     /// Counts content that was read for the client.

@@ -39,8 +39,9 @@ use super::signer::{refused_session, session_token};
 use super::sts::{self, IamService, TokenService};
 use super::website::{self, WebsiteEndpoint};
 use super::xml::{self, DECLARATION, ErrorContext, error as error_document};
-use crate::port::current::Operation;
-use crate::port::{BucketName, Caller, Client, Connection, ObjectGateway, RequestId, RequestInfo, SecretKey};
+use crate::port::{
+    BucketName, Caller, Client, Connection, ObjectGateway, Operation, RequestId, RequestInfo, SecretKey,
+};
 
 /// The S3 front end of one node. Cheap to clone; every connection has one.
 ///
@@ -246,7 +247,7 @@ impl<G: ObjectGateway> Inner<G> {
 
         let info = RequestInfo {
             id: record.id,
-            operation: operation.released(),
+            operation,
         };
         // A browser needs the CORS headers to read an authentication error too.
         if let Some(bucket) = target.bucket().filter(|_| parts.headers.contains_key(ORIGIN)) {
@@ -370,12 +371,7 @@ impl<G: ObjectGateway> Inner<G> {
             return;
         };
         let documents = self.gateway.bucket_documents(&view, bucket).await;
-        cors::add_headers(
-            &documents.unwrap_or_default(),
-            parts,
-            info.operation.into(),
-            extra,
-        );
+        cors::add_headers(&documents.unwrap_or_default(), parts, info.operation, extra);
     }
 
     /// Verifies the signature while the barrier runs, and decides on the snapshot after it.
@@ -394,7 +390,7 @@ impl<G: ObjectGateway> Inner<G> {
             return self.verify_signer(info, access_key, token, verify, record).await;
         }
         let Some(access_key) = auth.access_key() else {
-            if !may_be_anonymous(info.operation.into()) {
+            if !info.operation.may_be_anonymous() {
                 record.unauthenticated = Some(MISSING_CREDENTIALS);
                 return Err(ErrorCode::AccessDenied.into());
             }
@@ -427,20 +423,6 @@ impl<G: ObjectGateway> Inner<G> {
         let verified = verified.map_err(|error| refused(&error, record))?;
         Ok((view, Caller::verified(credential), verified))
     }
-}
-
-/// The operations that a policy or ACL can open to unsigned requests. Others are denied without a read barrier.
-fn may_be_anonymous(operation: Operation) -> bool {
-    use Operation as Op;
-    let reads_object = matches!(
-        operation,
-        Op::GetObject | Op::HeadObject | Op::GetObjectAttributes | Op::GetObjectTagging
-    );
-    let reads_bucket = matches!(
-        operation,
-        Op::HeadBucket | Op::GetBucketLocation | Op::ListObjects | Op::ListObjectsV2 | Op::ListObjectVersions
-    );
-    reads_object || reads_bucket || matches!(operation, Op::PutObject | Op::DeleteObject)
 }
 
 pub(super) fn connection(parts: &Parts) -> Connection {

@@ -21,9 +21,9 @@ use super::reply::{Content, Reply};
 use super::request::{bucket_of_host, host, without_port};
 use super::service::connection;
 use crate::documents::website::{Redirect, Website};
-use crate::port::current::Operation;
 use crate::port::{
-    BucketName, Caller, Client, FindObject, Found, ObjectGateway, ObjectKey, RequestContext, RequestInfo,
+    BucketName, Caller, Client, FindObject, Found, ObjectGateway, ObjectKey, Operation, RequestContext,
+    RequestInfo,
 };
 
 /// Escaped in every `Location`. Browsers read a backslash as a slash.
@@ -77,7 +77,7 @@ async fn serve<G: ObjectGateway>(
     let subdomain = domain.and_then(|domain| BucketName::new(bucket_of_host(&name, domain)?).ok());
     let info = RequestInfo {
         id: watch.record().id,
-        operation: operation.released(),
+        operation,
     };
     let view = gateway.identify_anonymous(gateway.begin(&info)).await?;
     let found = gateway.website(&view, name, subdomain).await?;

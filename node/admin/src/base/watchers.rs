@@ -7,9 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api_admin::proto::{NodeRequests, RequestTotal, RequestWatch, TracedRequest};
-use api_s3::port::RequestId;
-use api_s3::port::current::Operation;
-use api_s3::s3::{Ending, RequestDetails, RequestObserver, RequestRecord};
+use api_s3::port::{Operation, RequestId};
+use api_s3::s3::{Ending, RequestObserver, RequestRecord};
 use node_common::audit;
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
@@ -44,7 +43,6 @@ struct State {
 #[derive(Clone, Debug)]
 struct Unfinished {
     record: RequestRecord,
-    details: RequestDetails,
     shows_keys: bool,
     started: Instant,
     /// `None` if the request began without a watch.
@@ -138,7 +136,7 @@ impl Watchers {
         all.sort_by_key(|entry| entry.started);
         let requests = all.into_iter().map(|entry| {
             let duration = entry.started.elapsed();
-            let mut request = describe(&entry.record, &entry.details, entry.shows_keys);
+            let mut request = describe(&entry.record, entry.shows_keys);
             request.duration_us = duration.as_micros() as u64;
             request.waits = waits(&entry.timings.unwrap_or_default(), duration);
             request
@@ -252,15 +250,17 @@ struct Observer {
 }
 
 /// Takes no header, query or claimed access key, because they can hold secrets.
-fn describe(record: &RequestRecord, details: &RequestDetails, shows_keys: bool) -> TracedRequest {
-    let operation = details.operation.or(record.operation.map(Operation::from));
-    let operation = operation.map(Operation::name).or(details.sts_action);
+fn describe(record: &RequestRecord, shows_keys: bool) -> TracedRequest {
+    let operation = record
+        .operation
+        .map(Operation::name)
+        .or(record.details.sts_action);
     let key = record.key.as_ref().filter(|_| shows_keys);
     TracedRequest {
         request_id: record.id.to_string(),
         at_ms: SystemClock.now().0,
         operation: operation.unwrap_or("unknown").to_owned(),
-        client: details.client.map(|client| client.to_string()),
+        client: record.details.client.map(|client| client.to_string()),
         user: record.user.as_deref().map(str::to_owned),
         bucket: record.bucket.as_ref().map(|bucket| bucket.as_str().to_owned()),
         key: key.map(|key| key.as_str().to_owned()),
@@ -273,14 +273,13 @@ fn describe(record: &RequestRecord, details: &RequestDetails, shows_keys: bool) 
 }
 
 impl RequestObserver for Observer {
-    fn progressed(&self, record: &RequestRecord, details: &RequestDetails) -> Timings {
+    fn progressed(&self, record: &RequestRecord) -> Timings {
         let is_watched = self.watchers.active().is_some();
         if !is_watched && record.user.is_none() && record.bucket.is_none() {
             return Timings::default();
         }
         let mut entry = Unfinished {
             record: record.clone(),
-            details: details.clone(),
             shows_keys: self.shows_keys,
             started: Instant::now(),
             timings: None,
@@ -300,16 +299,12 @@ impl RequestObserver for Observer {
     }
 
     fn finished(&self, record: &RequestRecord) {
-        self.finished_with(record, &RequestDetails::default());
-    }
-
-    fn finished_with(&self, record: &RequestRecord, details: &RequestDetails) {
         let entry = self.watchers.unfinished.lock().remove(&record.id);
-        self.next.finished_with(record, details);
+        self.next.finished(record);
         let Some(mut state) = self.watchers.active() else {
             return;
         };
-        let mut request = describe(record, details, self.shows_keys);
+        let mut request = describe(record, self.shows_keys);
         let aborted = (record.ending == Ending::Aborted).then_some("Aborted");
         request.error = record
             .error

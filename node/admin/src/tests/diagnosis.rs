@@ -44,6 +44,7 @@ fn record(user: &str, key: &str) -> RequestRecord {
         first_byte: Duration::ZERO,
         duration: Duration::from_micros(10),
         ending: Ending::Complete,
+        details: RequestDetails::default(),
     }
 }
 
@@ -83,11 +84,7 @@ async fn filters_select_requests_and_reveal_no_hidden_key() {
 async fn watches_are_bounded_and_expire() {
     let watchers = Arc::new(Watchers::default());
     let observer = watchers.observing(Arc::new(Unobserved), true);
-    let begin = || {
-        observer
-            .progressed(&record("ann", "a"), &RequestDetails::default())
-            .timer(|| Cause::Memory)
-    };
+    let begin = || observer.progressed(&record("ann", "a")).timer(|| Cause::Memory);
     let trace = |admin: &str| watchers.poll(admin, watch("{}"));
     let top = || watchers.poll("top", watch(r#"{"summarize": true}"#));
     assert!(!begin().is_recording());
@@ -121,7 +118,7 @@ async fn watches_are_bounded_and_expire() {
 async fn top_shows_requests_that_began_before_it() {
     let watchers = Arc::new(Watchers::default());
     let observer = watchers.observing(Arc::new(Unobserved), false);
-    observer.progressed(&record("ann", "a"), &RequestDetails::default());
+    observer.progressed(&record("ann", "a"));
     tokio::time::advance(Duration::from_secs(1)).await;
     let top = || watchers.poll("top", watch(r#"{"summarize": true}"#));
     let shown = top();
@@ -141,7 +138,7 @@ async fn waits_cover_the_whole_duration() {
     let watchers = Arc::new(Watchers::default());
     let observer = watchers.observing(Arc::new(Unobserved), true);
     watchers.poll("ops", watch("{}"));
-    let timings = observer.progressed(&record("ann", "a"), &RequestDetails::default());
+    let timings = observer.progressed(&record("ann", "a"));
     timings.add(Cause::Admission, Duration::from_micros(3));
     observer.finished(&record("ann", "a"));
     let traced = watchers.poll("ops", watch("{}"));

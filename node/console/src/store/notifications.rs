@@ -1,7 +1,7 @@
 //! The calls behind a bucket's notification rules.
 
 use api_s3::documents::Permission;
-use api_s3::port::{BucketName, Error, ObjectGateway, Resource, current};
+use api_s3::port::{BucketName, Error, ObjectGateway, Operation, Resource};
 use http::Method;
 use node_storage::objects::DeliveryStatus;
 use raft_machine::queries;
@@ -48,9 +48,8 @@ impl Store {
         old: &str,
         text: String,
     ) -> Result<(), Error> {
-        let operation = current::Operation::PutBucketNotificationConfiguration;
-        let mut call = self.observe(operation.released(), Method::PUT, bucket, None);
-        call.set_operation(operation);
+        let operation = Operation::PutBucketNotificationConfiguration;
+        let mut call = self.observe(operation, Method::PUT, bucket, None);
         let view = self.view_for(&mut call).await?;
         let mut context = self.caller.context().clone();
         context.seen = Some(queries::revision_of(old));

@@ -4,9 +4,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use api_s3::port::RequestId;
-use api_s3::port::current::Operation;
-use api_s3::s3::{Ending, ErrorCode, RequestDetails, RequestObserver, RequestRecord};
+use api_s3::port::{Operation, RequestId};
+use api_s3::s3::{Ending, ErrorCode, RequestObserver, RequestRecord};
 use http::{HeaderMap, Method, StatusCode};
 use metrics::{Counter, Histogram};
 use node_common::{audit, names};
@@ -68,7 +67,7 @@ impl RequestLog {
         })
     }
 
-    fn count(&self, record: &RequestRecord, details: &RequestDetails, status: u16) {
+    fn count(&self, record: &RequestRecord, status: u16) {
         let of_method = &self.by_method[names::method_index(&record.method)];
         if let Some(counter) = of_method
             .statuses
@@ -84,7 +83,7 @@ impl RequestLog {
                 })
                 .increment(1);
         }
-        let operation = operation_of(record, details);
+        let operation = record.operation;
         // These wait on purpose, and would set off the latency alerts.
         if !matches!(
             operation,
@@ -99,7 +98,7 @@ impl RequestLog {
         let position = |operation| Operation::ALL.iter().position(|known| *known == operation);
         let index = operation.and_then(position).unwrap_or(Operation::ALL.len());
         let outcome = outcome(record.ending, status);
-        if let Some(action) = details.sts_action {
+        if let Some(action) = record.details.sts_action {
             metrics::counter!(names::OPERATIONS, "operation" => action, "outcome" => OUTCOMES[outcome])
                 .increment(1);
         } else if let Some(counter) = self.by_operation.get(index).and_then(|of| of.get(outcome)) {
@@ -170,14 +169,10 @@ pub(crate) fn request_span(headers: &HeaderMap) -> Span {
     raft_trace::start(parent, || raft_trace::root!("s3.request", otel.kind = "server"))
 }
 
-fn operation_of(record: &RequestRecord, details: &RequestDetails) -> Option<Operation> {
-    details.operation.or(record.operation.map(Operation::from))
-}
-
-fn describe(span: &Span, record: &RequestRecord, details: &RequestDetails, key: Option<&str>, status: u16) {
+fn describe(span: &Span, record: &RequestRecord, key: Option<&str>, status: u16) {
     let context = span.context();
     let span = context.span();
-    if let Some(operation) = operation_of(record, details) {
+    if let Some(operation) = record.operation {
         span.update_name(format!("s3.{}", operation.name()));
     }
     let texts = [
@@ -185,7 +180,10 @@ fn describe(span: &Span, record: &RequestRecord, details: &RequestDetails, key: 
             "http.request.method",
             Some(names::METHODS[names::method_index(&record.method)].to_owned()),
         ),
-        ("client.address", details.client.map(|client| client.to_string())),
+        (
+            "client.address",
+            record.details.client.map(|client| client.to_string()),
+        ),
         ("user.name", record.user.as_deref().map(str::to_owned)),
         ("error.type", record.error.map(|error| error.name().to_owned())),
         ("s3o.request_id", Some(record.id.to_string())),
@@ -213,12 +211,9 @@ fn describe(span: &Span, record: &RequestRecord, details: &RequestDetails, key: 
 
 impl RequestObserver for RequestLog {
     fn finished(&self, record: &RequestRecord) {
-        self.finished_with(record, &RequestDetails::default());
-    }
-
-    fn finished_with(&self, record: &RequestRecord, details: &RequestDetails) {
+        let details = &record.details;
         let status = record.status.map_or(CLIENT_LEFT, |status| status.as_u16());
-        self.count(record, details, status);
+        self.count(record, status);
         let key = record
             .key
             .as_ref()
@@ -226,7 +221,7 @@ impl RequestObserver for RequestLog {
             .map(|key| key.as_str());
         let span = raft_trace::current();
         if !span.is_none() {
-            describe(&span, record, details, key, status);
+            describe(&span, record, key, status);
         }
         // The signature of a request is valid, but that of its body or of a chunk is not.
         let is_tampered = record.user.is_some()
@@ -246,7 +241,7 @@ impl RequestObserver for RequestLog {
                     $level,
                     request_id = %record.id,
                     client = details.client.map(tracing::field::display),
-                    operation = operation_of(record, details).map(Operation::name).or(details.sts_action),
+                    operation = record.operation.map(Operation::name).or(details.sts_action),
                     method = %record.method,
                     bucket = record.bucket.as_ref().map(|bucket| bucket.as_str()),
                     key,
@@ -283,6 +278,7 @@ impl RequestObserver for RequestLog {
 
 #[cfg(test)]
 mod tests {
+    use api_s3::s3::RequestDetails;
     use metrics_exporter_prometheus::PrometheusBuilder;
 
     use super::*;
@@ -290,7 +286,7 @@ mod tests {
     fn record(method: Method, status: Option<u16>) -> RequestRecord {
         RequestRecord {
             id: RequestId::new(0xA11CE),
-            operation: Some(Operation::GetObject.released()),
+            operation: Some(Operation::GetObject),
             method,
             bucket: None,
             key: None,
@@ -308,6 +304,7 @@ mod tests {
             } else {
                 Ending::Aborted
             },
+            details: RequestDetails::default(),
         }
     }
 

@@ -112,22 +112,8 @@ impl ObjectGateway for Gateway {
     type ReadBody = ObjectBody;
 
     fn begin(&self, request: &RequestInfo) -> Barrier {
-        use Operation::{
-            GetBucketLocation, GetObject, HeadBucket, HeadObject, ListBuckets, ListObjectVersions,
-            ListObjects, ListObjectsV2,
-        };
-        let is_read = matches!(
-            request.operation,
-            GetObject
-                | HeadObject
-                | HeadBucket
-                | GetBucketLocation
-                | ListBuckets
-                | ListObjects
-                | ListObjectsV2
-                | ListObjectVersions
-        );
-        let max_staleness = self.parts.limits.max_staleness.filter(|_| is_read);
+        let may_be_stale = request.operation.may_be_stale();
+        let max_staleness = self.parts.limits.max_staleness.filter(|_| may_be_stale);
         self.parts
             .metadata
             .barrier()

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use api_s3::s3::{ErrorCode, RequestDetails, RequestObserver, RequestRecord};
+use api_s3::s3::{ErrorCode, RequestObserver, RequestRecord};
 use node_common::Billing;
 use parking_lot::Mutex;
 use raft::ExecuteError;
@@ -31,18 +31,13 @@ pub struct ClientUsage {
 struct Counting(Arc<ClientUsage>, Arc<dyn RequestObserver>);
 
 impl RequestObserver for Counting {
-    fn progressed(&self, record: &RequestRecord, details: &RequestDetails) -> Timings {
-        self.1.progressed(record, details)
+    fn progressed(&self, record: &RequestRecord) -> Timings {
+        self.1.progressed(record)
     }
 
     fn finished(&self, record: &RequestRecord) {
         self.0.count(record);
         self.1.finished(record);
-    }
-
-    fn finished_with(&self, record: &RequestRecord, details: &RequestDetails) {
-        self.0.count(record);
-        self.1.finished_with(record, details);
     }
 }
 

@@ -64,7 +64,7 @@ fn console_routes() -> Vec<String> {
 fn coverage_gaps(table: &Table, cases: &[Case]) -> Vec<String> {
     let mut existing = BTreeSet::from_iter(console_routes());
     existing.extend(
-        api_s3::port::current::Operation::ALL
+        api_s3::port::Operation::ALL
             .iter()
             .map(|operation| operation.name().to_owned()),
     );

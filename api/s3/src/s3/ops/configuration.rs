@@ -10,8 +10,7 @@ use crate::documents::{
     self, Cors, EncryptionRule, Lifecycle, MAX_BUCKET_TAGS, Ownership, Permission, Policy, PublicAccessBlock,
     TransitionMinimum,
 };
-use crate::port::current::Operation;
-use crate::port::{BucketChange, ObjectGateway};
+use crate::port::{BucketChange, ObjectGateway, Operation};
 use crate::s3::code::ErrorCode;
 use crate::s3::config::ServerSideEncryption;
 use crate::s3::error::S3Error;

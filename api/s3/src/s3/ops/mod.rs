@@ -45,10 +45,9 @@ use super::reply::Reply;
 use super::request::{Headers, Query, Target};
 use super::service::Inner;
 use crate::documents::{BucketDocuments, Permission};
-use crate::port::current::Operation;
 use crate::port::{
-    BucketName, Caller, ETag, Encryption, ObjectChecksum, ObjectGateway, ObjectKey, RequestId, Resource,
-    VersionId,
+    BucketName, Caller, ETag, Encryption, ObjectChecksum, ObjectGateway, ObjectKey, Operation, RequestId,
+    Resource, VersionId,
 };
 
 const VERSION_ID: HeaderName = HeaderName::from_static("x-amz-version-id");

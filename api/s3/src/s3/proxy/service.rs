@@ -150,8 +150,7 @@ impl ProxyService {
             &query,
             parts.headers.contains_key(COPY_SOURCE),
         )
-        .ok()
-        .map(|operation| operation.released());
+        .ok();
         if parts.method == Method::OPTIONS {
             return self.preflight(parts, &target).await;
         }

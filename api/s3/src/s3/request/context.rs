@@ -17,8 +17,7 @@ use super::encryption::requested_kms;
 use super::metadata::website_redirect;
 use crate::context::{KmsReport, STORAGE_CLASSES, Stated};
 use crate::documents::{self, BucketDocuments, Ownership};
-use crate::port::current::Operation;
-use crate::port::{BucketChange, Client, Connection, CustomerKey, RequestContext};
+use crate::port::{BucketChange, Client, Connection, CustomerKey, Operation, RequestContext};
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 

@@ -8,8 +8,7 @@ use http::{HeaderMap, HeaderValue, Method};
 
 use super::context::{SSE, given};
 use super::headers::Headers;
-use crate::port::KmsEncryption;
-use crate::port::current::Operation;
+use crate::port::{KmsEncryption, Operation};
 use crate::s3::error::S3Error;
 
 const CUSTOMER_KEY: &str = "x-amz-server-side-encryption-customer-key";

@@ -6,8 +6,7 @@
 use http::{HeaderName, Method};
 
 use super::headers::Headers;
-use crate::port::ChecksumAlgorithm;
-use crate::port::current::Operation;
+use crate::port::{ChecksumAlgorithm, Operation};
 use crate::s3::config::ServerSideEncryption;
 use crate::s3::error::S3Error;
 

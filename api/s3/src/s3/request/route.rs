@@ -7,7 +7,7 @@ use http::Method;
 
 use super::query::Query;
 use super::target::Target;
-use crate::port::current::Operation;
+use crate::port::Operation;
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 
@@ -238,7 +238,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::{FEATURES, Level, TABLE, names_feature, route};
-    use crate::port::current::Operation;
+    use crate::port::Operation;
     use crate::s3::code::ErrorCode;
     use crate::s3::request::{Query, Target};
 

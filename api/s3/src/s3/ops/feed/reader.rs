@@ -10,9 +10,8 @@ use raft_types::feed::FeedEvent;
 use serde_json::Value;
 use tokio::time::{Instant, sleep_until};
 
-use crate::port::current::Operation;
 use crate::port::feed::{ChangePage, FeedCursor, ReadChanges, SharedListener};
-use crate::port::{Caller, ObjectGateway, RequestInfo};
+use crate::port::{Caller, ObjectGateway, Operation, RequestInfo};
 use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 use crate::s3::event_record::event_record;
@@ -92,7 +91,7 @@ impl<G: ObjectGateway> Reader<G> {
             caller: call.caller,
             info: RequestInfo {
                 id: call.id,
-                operation: Operation::GetBucketChanges.released(),
+                operation: Operation::GetBucketChanges,
             },
             request,
             listener: call.parts.extensions.get::<SharedListener>().cloned(),

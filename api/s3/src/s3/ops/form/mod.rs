@@ -97,13 +97,8 @@ where
     let map = as_headers(&fields)?;
     let query = Query::parse(None)?;
     let headers = Headers::new(&map, &query)?;
-    check_amz_headers(
-        &headers,
-        &parts.method,
-        info.operation.into(),
-        service.config.encryption,
-    )?;
-    let mut context = request_context(info.operation.into(), &headers, connection(parts), client)?;
+    check_amz_headers(&headers, &parts.method, info.operation, service.config.encryption)?;
+    let mut context = request_context(info.operation, &headers, connection(parts), client)?;
     if let Some(tagging) = fields.get("tagging") {
         context.attributes.tags = documents::parse_tags(tagging, MAX_OBJECT_TAGS)?;
     }
