@@ -34,7 +34,6 @@ mod operation;
 mod session;
 mod versions;
 
-use std::future::{Future, ready};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -84,8 +83,6 @@ pub use versions::{
 /// any point if its client disconnects; the node must then finish or undo its work, as after an unknown outcome. A call
 /// that returns a 4xx kind of [`Error`] has had no effect; after [`Error::Unavailable`] or [`Error::Internal`] the
 /// outcome is unknown and the call takes effect at most once.
-///
-/// A method with a default body is optional: an implementation that lacks it returns [`Error::NotImplemented`].
 pub trait ObjectGateway: Clone + Send + Sync + 'static {
     /// A pending read barrier, started by [`begin`](Self::begin).
     type Barrier: Send + 'static;
@@ -103,9 +100,7 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
     fn begin(&self, request: &RequestInfo) -> Self::Barrier;
 
     /// If the view was taken without a quorum, the period whose writes it may lack.
-    fn staleness(&self, _view: &Self::View) -> Option<std::time::Duration> {
-        None
-    }
+    fn staleness(&self, view: &Self::View) -> Option<std::time::Duration>;
 
     /// The credential for `access_key` before the barrier. It may be stale: use it to compute the signature early,
     /// never to decide. Cheap and local.
@@ -122,14 +117,12 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         access_key: &str,
     ) -> impl Future<Output = Result<(Self::View, Option<Arc<Credential>>), Error>> + Send;
 
-    /// Like [`identify`](Self::identify), for a request without a signature. A gateway that implements it gets
-    /// [anonymous callers](Caller::anonymous).
+    /// Like [`identify`](Self::identify), for a request without a signature, whose caller is
+    /// [anonymous](Caller::anonymous).
     fn identify_anonymous(
         &self,
-        _barrier: Self::Barrier,
-    ) -> impl Future<Output = Result<Self::View, Error>> + Send {
-        async { Err(Error::AccessDenied) }
-    }
+        barrier: Self::Barrier,
+    ) -> impl Future<Output = Result<Self::View, Error>> + Send;
 
     /// Opens the token of a temporary access key. The view must come from [`identify`](Self::identify), so that every
     /// earlier revocation is known. The request's signature must still be verified with the session's secret.
@@ -138,12 +131,10 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
     /// The token is not that of this key, has expired, or was revoked.
     fn open_session(
         &self,
-        _view: &Self::View,
-        _access_key: &str,
-        _token: &str,
-    ) -> Result<Arc<Session>, SessionError> {
-        Err(SessionError::Invalid)
-    }
+        view: &Self::View,
+        access_key: &str,
+        token: &str,
+    ) -> Result<Arc<Session>, SessionError>;
 
     /// Checks on a later view that the caller's session, if it has one, is still valid.
     ///
@@ -159,19 +150,15 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
     /// The documents of a bucket, without authorization; none if it does not exist.
     fn bucket_documents(
         &self,
-        _view: &Self::View,
-        _bucket: &BucketName,
-    ) -> impl Future<Output = Result<Arc<BucketDocuments>, Error>> + Send {
-        ready(Ok(Arc::default()))
-    }
+        view: &Self::View,
+        bucket: &BucketName,
+    ) -> impl Future<Output = Result<Arc<BucketDocuments>, Error>> + Send;
 
     /// Charges an authenticated request to its user's rate limit.
     ///
     /// # Errors
     /// [`Error::SlowDown`] if the limit is reached.
-    fn admit(&self, _caller: &Caller) -> Result<(), Error> {
-        Ok(())
-    }
+    fn admit(&self, caller: &Caller) -> Result<(), Error>;
 
     /// The buckets that the caller owns or may use, by name.
     fn list_buckets(
@@ -241,24 +228,6 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         range: ByteRange,
     ) -> impl Future<Output = Result<Self::ReadBody, Error>> + Send;
 
-    /// Deletes one object. Deleting a missing object succeeds.
-    fn delete_object(
-        &self,
-        view: Self::View,
-        caller: Caller,
-        request: DeleteObject,
-    ) -> impl Future<Output = Result<DeletedObject, Error>> + Send;
-
-    /// Deletes up to 1,000 objects of one bucket, each with an outcome of its own, in the order
-    /// given. The outer error stands for the whole request (no such bucket, no quorum).
-    fn delete_objects(
-        &self,
-        view: Self::View,
-        caller: Caller,
-        bucket: BucketName,
-        objects: Vec<DeleteObject>,
-    ) -> impl Future<Output = Result<Vec<Result<DeletedObject, Error>>, Error>> + Send;
-
     /// One page of keys and common prefixes, from the view's snapshot.
     fn list_objects(
         &self,
@@ -322,64 +291,52 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
     /// Copies an object. The caller needs access to both buckets.
     fn copy_object(
         &self,
-        _view: Self::View,
-        _caller: Caller,
-        _request: CopyObject,
-    ) -> impl Future<Output = Result<Copied<StoredObject>, Error>> + Send {
-        ready(Err(Error::NotImplemented))
-    }
+        view: Self::View,
+        caller: Caller,
+        request: CopyObject,
+    ) -> impl Future<Output = Result<Copied<StoredObject>, Error>> + Send;
 
     /// Stores a part whose bytes are read from an object.
     fn copy_part(
         &self,
-        _view: Self::View,
-        _caller: Caller,
-        _request: CopyPart,
-    ) -> impl Future<Output = Result<Copied<StoredPart>, Error>> + Send {
-        ready(Err(Error::NotImplemented))
-    }
+        view: Self::View,
+        caller: Caller,
+        request: CopyPart,
+    ) -> impl Future<Output = Result<Copied<StoredPart>, Error>> + Send;
 
     /// Authorizes a request, and returns the settings of its bucket.
     fn bucket_settings(
         &self,
-        _view: Self::View,
-        _caller: Caller,
-        _resource: Resource,
-    ) -> impl Future<Output = Result<BucketSettings, Error>> + Send {
-        ready(Err(Error::NotImplemented))
-    }
+        view: Self::View,
+        caller: Caller,
+        resource: Resource,
+    ) -> impl Future<Output = Result<BucketSettings, Error>> + Send;
 
     /// Enables or suspends versioning.
     fn set_versioning(
         &self,
-        _view: Self::View,
-        _caller: Caller,
-        _bucket: BucketName,
-        _versioning: Versioning,
-    ) -> impl Future<Output = Result<(), Error>> + Send {
-        ready(Err(Error::NotImplemented))
-    }
+        view: Self::View,
+        caller: Caller,
+        bucket: BucketName,
+        versioning: Versioning,
+    ) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// One page of versions and delete markers. In an unversioned bucket every object is the version `null`.
     fn list_versions(
         &self,
-        _view: Self::View,
-        _caller: Caller,
-        _request: ListVersions,
-    ) -> impl Future<Output = Result<VersionPage, Error>> + Send {
-        ready(Err(Error::NotImplemented))
-    }
+        view: Self::View,
+        caller: Caller,
+        request: ListVersions,
+    ) -> impl Future<Output = Result<VersionPage, Error>> + Send;
 
     /// Changes the documents, ACL or Object Lock of a bucket.
     fn configure_bucket(
         &self,
-        _view: Self::View,
-        _caller: Caller,
-        _resource: Resource,
-        _change: BucketChange,
-    ) -> impl Future<Output = Result<(), Error>> + Send {
-        ready(Err(Error::NotImplemented))
-    }
+        view: Self::View,
+        caller: Caller,
+        resource: Resource,
+        change: BucketChange,
+    ) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// The XML of a bucket's notification, replication or website configuration.
     fn bucket_rules(
@@ -387,168 +344,102 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         view: Self::View,
         caller: Caller,
         resource: Resource,
-        _kind: DocumentKind,
-    ) -> impl Future<Output = Result<Option<String>, Error>> + Send {
-        let authorized = self.bucket_settings(view, caller, resource);
-        async move { authorized.await.map(|_| None) }
-    }
+        kind: DocumentKind,
+    ) -> impl Future<Output = Result<Option<String>, Error>> + Send;
 
     /// Validates and stores such a configuration. An empty text deletes it.
     fn put_bucket_rules(
         &self,
-        _view: Self::View,
-        _caller: Caller,
-        _resource: Resource,
-        _kind: DocumentKind,
-        _text: String,
-    ) -> impl Future<Output = Result<(), Error>> + Send {
-        ready(Err(Error::NotImplemented))
-    }
+        view: Self::View,
+        caller: Caller,
+        resource: Resource,
+        kind: DocumentKind,
+        text: String,
+    ) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// Serves a request of another cluster that replicates to the bucket.
     fn replicate(
         &self,
-        _view: Self::View,
-        _caller: Caller,
-        _bucket: BucketName,
-        _request: PeerRequest,
-    ) -> impl Future<Output = Result<PeerResponse, Error>> + Send {
-        ready(Err(Error::NotImplemented))
-    }
+        view: Self::View,
+        caller: Caller,
+        bucket: BucketName,
+        request: PeerRequest,
+    ) -> impl Future<Output = Result<PeerResponse, Error>> + Send;
 
     /// Fails if the named key of a version that was found cannot be used.
-    fn check_named_key(&self, _handle: &Self::Handle) -> Result<(), Error> {
-        Ok(())
-    }
+    fn check_named_key(&self, handle: &Self::Handle) -> Result<(), Error>;
 
     /// The `x-amz-replication-status` of a version that was found.
-    fn replication_status(&self, _handle: &Self::Handle) -> Option<&'static str> {
-        None
-    }
+    fn replication_status(&self, handle: &Self::Handle) -> Option<&'static str>;
 
     /// A version, which must exist, without its content.
     fn describe_object(
         &self,
-        _view: Self::View,
-        _caller: Caller,
-        _resource: Resource,
-    ) -> impl Future<Output = Result<ObjectDescription, Error>> + Send {
-        ready(Err(Error::NotImplemented))
-    }
+        view: Self::View,
+        caller: Caller,
+        resource: Resource,
+    ) -> impl Future<Output = Result<ObjectDescription, Error>> + Send;
 
     /// Changes an attribute of a version. Returns its id in a versioned bucket.
     fn change_object(
         &self,
-        _view: Self::View,
-        _caller: Caller,
-        _resource: Resource,
-        _change: ObjectChange,
-    ) -> impl Future<Output = Result<Option<VersionId>, Error>> + Send {
-        ready(Err(Error::NotImplemented))
-    }
+        view: Self::View,
+        caller: Caller,
+        resource: Resource,
+        change: ObjectChange,
+    ) -> impl Future<Output = Result<Option<VersionId>, Error>> + Send;
 
     /// The details of a version that was found.
-    fn object_details(&self, _handle: &Self::Handle) -> ObjectDetails {
-        ObjectDetails::default()
-    }
+    fn object_details(&self, handle: &Self::Handle) -> ObjectDetails;
 
     /// The website at a host name: that of the bucket it is assigned to, or else that of `subdomain`.
     fn website(
         &self,
-        _view: &Self::View,
-        _host: String,
-        _subdomain: Option<BucketName>,
-    ) -> impl Future<Output = Result<Option<(BucketName, Arc<Website>)>, Error>> + Send {
-        ready(Ok(None))
-    }
+        view: &Self::View,
+        host: String,
+        subdomain: Option<BucketName>,
+    ) -> impl Future<Output = Result<Option<(BucketName, Arc<Website>)>, Error>> + Send;
 
     /// Like [`find_object`](Self::find_object), for the anonymous visitor of a website.
     fn find_page(
         &self,
-        _view: &Self::View,
-        _caller: Caller,
-        _request: FindObject,
-    ) -> impl Future<Output = Result<Found<Self::Handle>, Error>> + Send {
-        ready(Err(Error::AccessDenied))
-    }
-
-    /// Like [`list_objects`](Self::list_objects), with the storage classes.
-    fn list_objects_with_classes(
-        &self,
-        view: Self::View,
+        view: &Self::View,
         caller: Caller,
-        request: ListObjects,
-    ) -> impl Future<Output = Result<(ListPage, StorageClasses), Error>> + Send {
-        async {
-            Ok((
-                self.list_objects(view, caller, request).await?,
-                StorageClasses::new(),
-            ))
-        }
-    }
+        request: FindObject,
+    ) -> impl Future<Output = Result<Found<Self::Handle>, Error>> + Send;
 
     /// One page of a bucket's change feed; `None` if the changes after the cursor are not all available.
     fn read_changes(
         &self,
-        _view: Self::View,
-        _caller: Caller,
-        _request: feed::ReadChanges,
-    ) -> impl Future<Output = Result<Option<feed::ChangePage>, Error>> + Send {
-        ready(Err(Error::NotImplemented))
-    }
+        view: Self::View,
+        caller: Caller,
+        request: feed::ReadChanges,
+    ) -> impl Future<Output = Result<Option<feed::ChangePage>, Error>> + Send;
 
     /// Completes when a read after the cursor may have a new result.
     fn await_changes(
         &self,
-        _bucket: raft_types::BucketId,
-        _cursor: feed::FeedCursor,
-    ) -> impl Future<Output = ()> + Send {
-        std::future::pending()
-    }
-
-    /// Like [`list_parts`](Self::list_parts), with the upload's storage class unless that is `STANDARD`.
-    fn list_parts_with_class(
-        &self,
-        view: Self::View,
-        caller: Caller,
-        request: ListParts,
-    ) -> impl Future<Output = Result<(PartPage, Option<String>), Error>> + Send {
-        async { Ok((self.list_parts(view, caller, request).await?, None)) }
-    }
-
-    /// Like [`list_uploads`](Self::list_uploads), with the storage classes by upload id.
-    fn list_uploads_with_classes(
-        &self,
-        view: Self::View,
-        caller: Caller,
-        request: ListUploads,
-    ) -> impl Future<Output = Result<(UploadPage, StorageClasses), Error>> + Send {
-        async {
-            let page = self.list_uploads(view, caller, request).await?;
-            Ok((page, StorageClasses::new()))
-        }
-    }
+        bucket: raft_types::BucketId,
+        cursor: feed::FeedCursor,
+    ) -> impl Future<Output = ()> + Send;
 
     /// Like [`find_object`](Self::find_object), for one version.
     fn find_version(
         &self,
-        _view: Self::View,
-        _caller: Caller,
-        _request: FindObject,
-        _version: VersionId,
-    ) -> impl Future<Output = Result<Found<Self::Handle>, Error>> + Send {
-        async { Err(Error::NotImplemented) }
-    }
+        view: Self::View,
+        caller: Caller,
+        request: FindObject,
+        version: VersionId,
+    ) -> impl Future<Output = Result<Found<Self::Handle>, Error>> + Send;
 
-    /// Like [`delete_objects`](Self::delete_objects), where entries may name a version. A result's `marker` is the
-    /// delete marker that was created or removed.
+    /// Deletes up to 1,000 objects or versions of one bucket, each with an outcome of its own, in the order given.
+    /// Deleting a missing one succeeds. A result's `marker` is the delete marker that was created or removed. The outer
+    /// error stands for the whole request (no such bucket, no quorum).
     fn delete_versions(
         &self,
-        _view: Self::View,
-        _caller: Caller,
-        _bucket: BucketName,
-        _versions: Vec<DeleteVersion>,
-    ) -> impl Future<Output = Result<Vec<Result<DeletedObject, Error>>, Error>> + Send {
-        ready(Err(Error::NotImplemented))
-    }
+        view: Self::View,
+        caller: Caller,
+        bucket: BucketName,
+        versions: Vec<DeleteVersion>,
+    ) -> impl Future<Output = Result<Vec<Result<DeletedObject, Error>>, Error>> + Send;
 }

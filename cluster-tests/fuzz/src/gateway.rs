@@ -1,11 +1,18 @@
 //! A gateway that allows everything and keeps only the last object or bucket document.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use api_s3::documents::{acl_document, lock_document};
+use api_s3::documents::website::Website;
+use api_s3::documents::{BucketDocuments, acl_document, lock_document};
+use api_s3::port::feed::{ChangePage, FeedCursor, ReadChanges};
 use api_s3::port::*;
 use api_s3::s3::{RequestObserver, RequestRecord};
 use bytes::Bytes;
+use raft_types::BucketId;
+use raft_types::commands::ObjectChange;
+use raft_types::records::DocumentKind;
+use raft_types::replication::{PeerRequest, PeerResponse};
 
 #[derive(Clone, Default)]
 pub(crate) struct Gateway {
@@ -50,6 +57,61 @@ impl ObjectGateway for Gateway {
 
     async fn identify_anonymous(&self, (): ()) -> Result<(), Error> {
         Ok(())
+    }
+
+    fn staleness(&self, (): &()) -> Option<Duration> {
+        None
+    }
+
+    fn open_session(&self, (): &(), _: &str, _: &str) -> Result<Arc<Session>, SessionError> {
+        Err(SessionError::Invalid)
+    }
+
+    fn admit(&self, _: &Caller) -> Result<(), Error> {
+        Ok(())
+    }
+
+    async fn bucket_documents(&self, (): &(), _: &BucketName) -> Result<Arc<BucketDocuments>, Error> {
+        Ok(Arc::default())
+    }
+
+    async fn bucket_rules(
+        &self,
+        (): (),
+        _: Caller,
+        _: Resource,
+        _: DocumentKind,
+    ) -> Result<Option<String>, Error> {
+        Ok(None)
+    }
+
+    async fn website(
+        &self,
+        (): &(),
+        _: String,
+        _: Option<BucketName>,
+    ) -> Result<Option<(BucketName, Arc<Website>)>, Error> {
+        Ok(None)
+    }
+
+    async fn find_page(&self, (): &(), _: Caller, _: FindObject) -> Result<Found<()>, Error> {
+        Err(Error::AccessDenied)
+    }
+
+    async fn await_changes(&self, _: BucketId, _: FeedCursor) {
+        std::future::pending::<()>().await;
+    }
+
+    fn check_named_key(&self, (): &()) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn replication_status(&self, (): &()) -> Option<&'static str> {
+        None
+    }
+
+    fn object_details(&self, (): &()) -> ObjectDetails {
+        ObjectDetails::default()
     }
 
     async fn bucket_settings(&self, (): (), _: Caller, _: Resource) -> Result<BucketSettings, Error> {
@@ -108,18 +170,27 @@ impl ObjectGateway for Gateway {
     not_implemented! {
         abort_upload(Caller, UploadRef) -> ();
         bucket_location(Caller, BucketName) -> BucketInfo;
+        change_object(Caller, Resource, ObjectChange) -> Option<VersionId>;
         complete_upload(Caller, CompleteUpload) -> CompletedObject;
+        copy_object(Caller, CopyObject) -> Copied<StoredObject>;
+        copy_part(Caller, CopyPart) -> Copied<StoredPart>;
         create_bucket(Caller, CreateBucket) -> ();
         create_upload(Caller, CreateUpload) -> CreatedUpload;
         delete_bucket(Caller, BucketName) -> ();
-        delete_object(Caller, DeleteObject) -> DeletedObject;
-        delete_objects(Caller, BucketName, Vec<DeleteObject>) -> Vec<Result<DeletedObject, Error>>;
+        delete_versions(Caller, BucketName, Vec<DeleteVersion>) -> Vec<Result<DeletedObject, Error>>;
+        describe_object(Caller, Resource) -> ObjectDescription;
         find_object(Caller, FindObject) -> Found<()>;
+        find_version(Caller, FindObject, VersionId) -> Found<()>;
         head_bucket(Caller, BucketName) -> BucketInfo;
         list_buckets(Caller, ListBuckets) -> BucketList;
         list_objects(Caller, ListObjects) -> ListPage;
         list_parts(Caller, ListParts) -> PartPage;
         list_uploads(Caller, ListUploads) -> UploadPage;
+        list_versions(Caller, ListVersions) -> VersionPage;
+        put_bucket_rules(Caller, Resource, DocumentKind, String) -> ();
+        read_changes(Caller, ReadChanges) -> Option<ChangePage>;
         read_object(ByteRange) -> Self::ReadBody;
+        replicate(Caller, BucketName, PeerRequest) -> PeerResponse;
+        set_versioning(Caller, BucketName, Versioning) -> ();
     }
 }

@@ -1,6 +1,7 @@
 //! Listing keys.
 
 use super::checksum::{ChecksumAlgorithm, ChecksumType};
+use super::configuration::StorageClasses;
 use super::identity::Owner;
 use super::name::{BucketName, ETag, ObjectKey};
 use crate::time::UnixMillis;
@@ -40,6 +41,8 @@ pub struct ListPage {
     pub common_prefixes: Vec<String>,
     /// The last item of this page, when more follow it.
     pub next: Option<ListCursor>,
+    /// By key.
+    pub classes: StorageClasses,
 }
 
 /// A key of a listing.

@@ -2,6 +2,7 @@
 
 use super::checksum::{Checksum, ChecksumAlgorithm, ChecksumType, ObjectChecksum};
 use super::conditions::WriteConditions;
+use super::configuration::StorageClasses;
 use super::identity::Owner;
 use super::name::{BucketName, ETag, ObjectKey, PartNumber, UploadId, VersionId};
 use super::object::ObjectMetadata;
@@ -73,6 +74,8 @@ pub struct PartPage {
     pub parts: Vec<PartInfo>,
     /// Whether more follow the last one.
     pub truncated: bool,
+    /// The upload's storage class, unless that is `STANDARD`.
+    pub storage_class: Option<String>,
 }
 
 /// A part as it is listed.
@@ -127,6 +130,8 @@ pub struct UploadPage {
     pub common_prefixes: Vec<String>,
     /// The last item of this page, when more follow it.
     pub next: Option<UploadCursor>,
+    /// By upload id.
+    pub classes: StorageClasses,
 }
 
 /// An incomplete upload as it is listed.

@@ -42,6 +42,15 @@ pub struct DeleteVersion {
     pub version: Option<VersionId>,
 }
 
+impl From<DeleteObject> for DeleteVersion {
+    fn from(object: DeleteObject) -> Self {
+        Self {
+            object,
+            version: None,
+        }
+    }
+}
+
 /// One page of the versions of a bucket: by key, then newest first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListVersions {

@@ -10,11 +10,10 @@ use api_s3::port::feed::{ChangePage, FeedCursor, ReadChanges};
 use api_s3::port::{
     BucketChange, BucketInfo, BucketList, BucketName, BucketSettings, ByteRange, Caller, CompleteUpload,
     CompletedObject, Copied, CopyObject, CopyPart, CreateBucket, CreateUpload, CreatedUpload, Credential,
-    DeleteObject, DeleteVersion, DeletedObject, Error, FindObject, Found, Intent, ListBuckets, ListObjects,
-    ListPage, ListParts, ListUploads, ListVersions, ObjectDescription, ObjectDetails, ObjectGateway,
-    Operation, PartPage, PutObject, RequestInfo, Resource, Session, SessionError, StorageClasses,
-    StoredObject, StoredPart, UploadPage, UploadPart, UploadRef, VerifiedBody, VersionId, VersionPage,
-    Versioning,
+    DeleteVersion, DeletedObject, Error, FindObject, Found, Intent, ListBuckets, ListObjects, ListPage,
+    ListParts, ListUploads, ListVersions, ObjectDescription, ObjectDetails, ObjectGateway, Operation,
+    PartPage, PutObject, RequestInfo, Resource, Session, SessionError, StoredObject, StoredPart, UploadPage,
+    UploadPart, UploadRef, VerifiedBody, VersionId, VersionPage, Versioning,
 };
 use api_s3::s3::body::BodyResources;
 use raft_types::IncarnationCounter;
@@ -266,48 +265,12 @@ impl ObjectGateway for Gateway {
         handle.open(range).await
     }
 
-    async fn delete_object(
-        &self,
-        view: RequestView,
-        caller: Caller,
-        request: DeleteObject,
-    ) -> Result<DeletedObject, Error> {
-        let mut results = self
-            .delete_objects(view, caller, request.bucket.clone(), vec![request])
-            .await?;
-        results.pop().unwrap_or(Err(Error::Internal))
-    }
-
-    async fn delete_objects(
-        &self,
-        view: RequestView,
-        caller: Caller,
-        bucket: BucketName,
-        objects: Vec<DeleteObject>,
-    ) -> Result<Vec<Result<DeletedObject, Error>>, Error> {
-        let versions = objects.into_iter().map(|object| DeleteVersion {
-            object,
-            version: None,
-        });
-        self.delete_versions(view, caller, bucket, versions.collect())
-            .await
-    }
-
     async fn list_objects(
         &self,
         view: RequestView,
         caller: Caller,
         request: ListObjects,
     ) -> Result<ListPage, Error> {
-        Ok(self.do_list_objects(view, caller, request).await?.0)
-    }
-
-    async fn list_objects_with_classes(
-        &self,
-        view: RequestView,
-        caller: Caller,
-        request: ListObjects,
-    ) -> Result<(ListPage, StorageClasses), Error> {
         self.do_list_objects(view, caller, request).await
     }
 
@@ -353,15 +316,6 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: ListParts,
     ) -> Result<PartPage, Error> {
-        Ok(self.list_parts_with_class(view, caller, request).await?.0)
-    }
-
-    async fn list_parts_with_class(
-        &self,
-        view: RequestView,
-        caller: Caller,
-        request: ListParts,
-    ) -> Result<(PartPage, Option<String>), Error> {
         let context = (self.clone(), caller, request);
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListParts)| {
             gateway.do_list_parts(view, caller, request)
@@ -375,15 +329,6 @@ impl ObjectGateway for Gateway {
         caller: Caller,
         request: ListUploads,
     ) -> Result<UploadPage, Error> {
-        Ok(self.list_uploads_with_classes(view, caller, request).await?.0)
-    }
-
-    async fn list_uploads_with_classes(
-        &self,
-        view: RequestView,
-        caller: Caller,
-        request: ListUploads,
-    ) -> Result<(UploadPage, StorageClasses), Error> {
         let caller = caller.intending(Intent::List(request.delimiter.as_deref(), request.limit));
         let context = (self.clone(), caller, request);
         let query = |view: &RequestView, (gateway, caller, request): &(Self, Caller, ListUploads)| {

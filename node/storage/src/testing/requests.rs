@@ -262,9 +262,11 @@ impl World {
             key: key_of(key),
             conditions: WriteConditions::default(),
         };
-        self.gateway
-            .delete_object(self.view().await, self.caller(), request)
-            .await
+        let view = self.view().await;
+        let results = self
+            .gateway
+            .delete_versions(view, self.caller(), bucket(), vec![request.into()]);
+        results.await?.remove(0)
     }
 
     pub async fn set_versioning(&self, versioning: Versioning) {

@@ -33,18 +33,14 @@ pub(super) async fn delete_object<G: ObjectGateway>(
     };
     let gateway = &call.service.gateway;
     let version = parameter::version_id(call.query)?;
-    let deleted = if version.is_none() {
-        gateway.delete_object(call.view, call.caller, request).await?
-    } else {
-        let versions = vec![DeleteVersion {
-            object: request,
-            version: version.clone(),
-        }];
-        let mut results = gateway
-            .delete_versions(call.view, call.caller, bucket.clone(), versions)
-            .await?;
-        results.pop().unwrap_or(Err(Error::Internal))?
-    };
+    let versions = vec![DeleteVersion {
+        object: request,
+        version: version.clone(),
+    }];
+    let mut results = gateway
+        .delete_versions(call.view, call.caller, bucket.clone(), versions)
+        .await?;
+    let deleted = results.pop().unwrap_or(Err(Error::Internal))?;
     let mut reply = Reply::empty(StatusCode::NO_CONTENT);
     if deleted.marker.is_some() {
         reply.headers.insert(
@@ -108,14 +104,9 @@ where
     let asked = requests.len();
     let outcomes = if asked == 0 {
         Vec::new()
-    } else if requests.iter().any(|request| request.version.is_some()) {
+    } else {
         gateway
             .delete_versions(call.view, call.caller, bucket.clone(), requests)
-            .await?
-    } else {
-        let objects = requests.into_iter().map(|request| request.object).collect();
-        gateway
-            .delete_objects(call.view, call.caller, bucket.clone(), objects)
             .await?
     };
     if outcomes.len() != asked {

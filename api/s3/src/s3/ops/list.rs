@@ -12,12 +12,12 @@ pub(super) async fn list_objects<G: ObjectGateway>(call: Call<'_, G>) -> Result<
     let (echo, request) = parse(&call)?;
     let marker = call.query.get("marker").unwrap_or_default();
     let after = (!marker.is_empty()).then(|| ListCursor(marker.to_owned()));
-    let (page, classes) = call
+    let page = call
         .service
         .gateway
-        .list_objects_with_classes(call.view, call.caller, ListObjects { after, ..request })
+        .list_objects(call.view, call.caller, ListObjects { after, ..request })
         .await?;
-    Ok(Reply::xml(list_v1(&ListV1 { echo, marker }, &page, &classes)))
+    Ok(Reply::xml(list_v1(&ListV1 { echo, marker }, &page)))
 }
 
 pub(super) async fn list_objects_v2<G: ObjectGateway>(
@@ -61,8 +61,8 @@ pub(super) async fn list_objects_v2<G: ObjectGateway>(
     };
     let bucket = call.bucket()?;
     let gateway = &call.service.gateway;
-    let (page, classes) = gateway
-        .list_objects_with_classes(call.view, call.caller.clone(), request)
+    let page = gateway
+        .list_objects(call.view, call.caller.clone(), request)
         .await?;
     let mut described = None;
     if list_metadata::is_requested(query) {
@@ -93,7 +93,7 @@ pub(super) async fn list_objects_v2<G: ObjectGateway>(
         next_token: next.as_deref(),
         owners,
     };
-    Ok(Reply::xml(list_v2(&list, &page, &classes)))
+    Ok(Reply::xml(list_v2(&list, &page)))
 }
 
 /// The parameters that all listings of keys share.

@@ -122,10 +122,10 @@ pub(super) async fn list_parts<G: ObjectGateway>(call: Call<'_, G>) -> Result<Re
         after,
         limit,
     };
-    let (page, class) = call
+    let page = call
         .service
         .gateway
-        .list_parts_with_class(call.view, call.caller, request)
+        .list_parts(call.view, call.caller, request)
         .await?;
     let echo = PartListEcho {
         upload: &upload,
@@ -133,7 +133,7 @@ pub(super) async fn list_parts<G: ObjectGateway>(call: Call<'_, G>) -> Result<Re
         max_parts: limit,
         encoding,
     };
-    Ok(Reply::xml(part_list(&echo, &page, class.as_deref())))
+    Ok(Reply::xml(part_list(&echo, &page)))
 }
 
 pub(super) async fn list_uploads<G: ObjectGateway>(call: Call<'_, G>) -> Result<Reply<G::ReadBody>, S3Error> {
@@ -165,12 +165,12 @@ pub(super) async fn list_uploads<G: ObjectGateway>(call: Call<'_, G>) -> Result<
         after,
         limit: echo.max_uploads,
     };
-    let (page, classes) = call
+    let page = call
         .service
         .gateway
-        .list_uploads_with_classes(call.view, call.caller, request)
+        .list_uploads(call.view, call.caller, request)
         .await?;
-    Ok(Reply::xml(upload_list(&echo, &page, &classes)))
+    Ok(Reply::xml(upload_list(&echo, &page)))
 }
 
 pub(super) async fn abort_upload<G: ObjectGateway>(call: Call<'_, G>) -> Result<Reply<G::ReadBody>, S3Error> {

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::bucket::owner;
 use super::write::XmlWriter;
 use crate::port::VersionId;
-use crate::port::{ListEntry, ListPage, Owner, StorageClasses};
+use crate::port::{ListEntry, ListPage, Owner};
 use crate::s3::ops::list_metadata::Descriptions;
 use crate::s3::ops::restore;
 use crate::s3::percent::encode_for_listing;
@@ -115,7 +115,7 @@ impl KeyEncoding {
 }
 
 /// The result of ListObjects version 1.
-pub(crate) fn list_v1(list: &ListV1<'_>, page: &ListPage, classes: &StorageClasses) -> String {
+pub(crate) fn list_v1(list: &ListV1<'_>, page: &ListPage) -> String {
     let ListEcho {
         encoding, delimiter, ..
     } = list.echo;
@@ -127,12 +127,12 @@ pub(crate) fn list_v1(list: &ListV1<'_>, page: &ListPage, classes: &StorageClass
         if let Some(next) = page.next.as_ref().filter(|_| delimiter.is_some()) {
             xml.text("NextMarker", &encoding.key(&next.0));
         }
-        common(xml, &list.echo, page, classes, ShowOwner::Yes);
+        common(xml, &list.echo, page, ShowOwner::Yes);
     })
 }
 
 /// The result of ListObjectsV2.
-pub(crate) fn list_v2(list: &ListV2<'_>, page: &ListPage, classes: &StorageClasses) -> String {
+pub(crate) fn list_v2(list: &ListV2<'_>, page: &ListPage) -> String {
     let encoding = list.echo.encoding;
     XmlWriter::document(capacity(page), "ListBucketResult", |xml| {
         xml.text("Name", list.echo.bucket);
@@ -143,17 +143,11 @@ pub(crate) fn list_v2(list: &ListV2<'_>, page: &ListPage, classes: &StorageClass
         xml.optional("ContinuationToken", list.token);
         xml.optional("NextContinuationToken", list.next_token);
         xml.number("KeyCount", page.entries.len() + page.common_prefixes.len());
-        common(xml, &list.echo, page, classes, list.owners);
+        common(xml, &list.echo, page, list.owners);
     })
 }
 
-fn common(
-    xml: &mut XmlWriter,
-    echo: &ListEcho<'_>,
-    page: &ListPage,
-    classes: &StorageClasses,
-    owners: ShowOwner,
-) {
+fn common(xml: &mut XmlWriter, echo: &ListEcho<'_>, page: &ListPage, owners: ShowOwner) {
     let encoding = echo.encoding;
     xml.number("MaxKeys", echo.max_keys);
     if let Some(delimiter) = echo.delimiter {
@@ -168,7 +162,7 @@ fn common(
                 entry,
                 encoding,
                 (owners == ShowOwner::Yes).then_some(&page.owner),
-                classes.get(entry.key.as_str()).map(|class| &**class),
+                page.classes.get(entry.key.as_str()).map(|class| &**class),
             );
             echo.metadata(xml, entry, None);
         });
@@ -229,6 +223,7 @@ mod tests {
             }],
             common_prefixes: vec!["p q/".to_owned()],
             next: Some(ListCursor("p q/".to_owned())),
+            classes: Default::default(),
         }
     }
 
@@ -246,7 +241,7 @@ mod tests {
             described: None,
         };
         assert_eq!(
-            list_v1(&ListV1 { echo, marker: "a" }, &page(), &Default::default()),
+            list_v1(&ListV1 { echo, marker: "a" }, &page()),
             format!(
                 "{HEAD}<Name>books</Name><Prefix/><Marker>a</Marker><NextMarker>p q/</NextMarker>\
                  <MaxKeys>2</MaxKeys><Delimiter>/</Delimiter><IsTruncated>true</IsTruncated>\
@@ -268,8 +263,7 @@ mod tests {
                     echo: ungrouped,
                     marker: ""
                 },
-                &page(),
-                &Default::default()
+                &page()
             )
             .contains("NextMarker")
         );
@@ -293,7 +287,7 @@ mod tests {
             owners: ShowOwner::No,
         };
         assert_eq!(
-            list_v2(&list, &page(), &Default::default()),
+            list_v2(&list, &page()),
             format!(
                 "{HEAD}<Name>books</Name><Prefix>a%20</Prefix><StartAfter>a/</StartAfter>\
                  <ContinuationToken>t0</ContinuationToken><NextContinuationToken>t1</NextContinuationToken>\
@@ -310,6 +304,6 @@ mod tests {
             owners: ShowOwner::Yes,
             ..list
         };
-        assert!(list_v2(&with_owners, &page(), &Default::default()).contains("<Owner><ID>alice</ID>"));
+        assert!(list_v2(&with_owners, &page()).contains("<Owner><ID>alice</ID>"));
     }
 }

@@ -4,8 +4,7 @@ use super::bucket::owner;
 use super::list::KeyEncoding;
 use super::write::XmlWriter;
 use crate::port::{
-    BucketName, ChecksumAlgorithm, ChecksumType, ObjectKey, PartPage, StorageClasses, UploadId, UploadPage,
-    UploadRef,
+    BucketName, ChecksumAlgorithm, ChecksumType, ObjectKey, PartPage, UploadId, UploadPage, UploadRef,
 };
 use crate::s3::checksum::encode;
 use crate::s3::time::iso8601;
@@ -29,7 +28,7 @@ pub(crate) struct PartListEcho<'a> {
 }
 
 /// `ListPartsResult`.
-pub(crate) fn part_list(list: &PartListEcho<'_>, page: &PartPage, class: Option<&str>) -> String {
+pub(crate) fn part_list(list: &PartListEcho<'_>, page: &PartPage) -> String {
     XmlWriter::document(512 + page.parts.len() * 192, "ListPartsResult", |xml| {
         xml.text("Bucket", list.upload.bucket.as_str());
         xml.text("Key", &list.encoding.key(list.upload.key.as_str()));
@@ -37,7 +36,10 @@ pub(crate) fn part_list(list: &PartListEcho<'_>, page: &PartPage, class: Option<
         xml.text("UploadId", list.upload.upload.as_str());
         owner(xml, "Initiator", &page.initiator);
         owner(xml, "Owner", &page.owner);
-        xml.text("StorageClass", class.unwrap_or("STANDARD"));
+        xml.text(
+            "StorageClass",
+            page.storage_class.as_deref().unwrap_or("STANDARD"),
+        );
         checksum_kind(xml, page.checksum);
         xml.number("PartNumberMarker", list.after);
         // minio-java requires this element on the last page too.
@@ -74,7 +76,7 @@ pub(crate) struct UploadListEcho<'a> {
 }
 
 /// `ListMultipartUploadsResult`.
-pub(crate) fn upload_list(list: &UploadListEcho<'_>, page: &UploadPage, classes: &StorageClasses) -> String {
+pub(crate) fn upload_list(list: &UploadListEcho<'_>, page: &UploadPage) -> String {
     let encoding = list.encoding;
     XmlWriter::document(
         512 + page.uploads.len() * 384,
@@ -103,7 +105,7 @@ pub(crate) fn upload_list(list: &UploadListEcho<'_>, page: &UploadPage, classes:
                     xml.text("UploadId", upload.upload.as_str());
                     owner(xml, "Initiator", &upload.initiator);
                     owner(xml, "Owner", &page.owner);
-                    let class = classes.get(upload.upload.as_str());
+                    let class = page.classes.get(upload.upload.as_str());
                     xml.text("StorageClass", class.map_or("STANDARD", String::as_str));
                     xml.text("Initiated", &iso8601(upload.initiated));
                     checksum_kind(xml, upload.checksum);
@@ -128,7 +130,7 @@ mod tests {
     use super::{PartListEcho, UploadListEcho, initiate_result, part_list, upload_list};
     use crate::port::{
         BucketName, Checksum, ChecksumAlgorithm, ChecksumType, ETag, ObjectKey, Owner, PartInfo, PartNumber,
-        PartPage, StorageClasses, UnixMillis, UploadCursor, UploadId, UploadInfo, UploadPage, UploadRef,
+        PartPage, UnixMillis, UploadCursor, UploadId, UploadInfo, UploadPage, UploadRef,
     };
     use crate::s3::xml::KeyEncoding;
 
@@ -176,6 +178,7 @@ mod tests {
                 checksum: Checksum::new(ChecksumAlgorithm::Crc32, &[0, 0, 0, 1]),
             }],
             truncated: true,
+            storage_class: None,
         };
         let upload = upload();
         let echo = PartListEcho {
@@ -185,7 +188,7 @@ mod tests {
             encoding: KeyEncoding::Plain,
         };
         assert_eq!(
-            part_list(&echo, &page, None),
+            part_list(&echo, &page),
             format!(
                 "{DECLARATION}<ListPartsResult {XMLNS}><Bucket>books</Bucket><Key>a b</Key><UploadId>u1</UploadId>\
                  <Initiator><ID>alice</ID><DisplayName>Alice</DisplayName></Initiator>\
@@ -215,6 +218,7 @@ mod tests {
                 key: "p/".to_owned(),
                 upload: None,
             }),
+            classes: Default::default(),
         };
         let bucket = BucketName::new("books").unwrap();
         let echo = UploadListEcho {
@@ -227,7 +231,7 @@ mod tests {
             encoding: KeyEncoding::Url,
         };
         assert_eq!(
-            upload_list(&echo, &page, &StorageClasses::new()),
+            upload_list(&echo, &page),
             format!(
                 "{DECLARATION}<ListMultipartUploadsResult {XMLNS}><Bucket>books</Bucket><KeyMarker/><UploadIdMarker/>\
                  <NextKeyMarker>p/</NextKeyMarker><NextUploadIdMarker/><Prefix/><Delimiter>/</Delimiter>\

@@ -19,7 +19,7 @@ impl Gateway {
         view: RequestView,
         caller: Caller,
         request: ListObjects,
-    ) -> Result<(ListPage, StorageClasses), Error> {
+    ) -> Result<ListPage, Error> {
         let caller = caller.intending(Intent::List(request.delimiter.as_deref(), request.limit));
         let mut context = (self.clone(), caller, request);
         loop {
@@ -31,15 +31,15 @@ impl Gateway {
                     guarded.bucket,
                 ))
             };
-            let (page, classes, bucket);
-            (context, ((page, classes), bucket)) = view.query_on_disk(context, query).await?;
+            let (page, bucket);
+            (context, (page, bucket)) = view.query_on_disk(context, query).await?;
             if bucket.record.transfers == 0 || context.2.limit == 0 {
-                return Ok((page, classes));
+                return Ok(page);
             }
             let page = Box::pin(self.merge_unlisted(&view, &bucket, &context.2, page)).await?;
             // Clients of the first ListObjects cannot go on from an empty page.
             if page.next.is_none() || !page.entries.is_empty() || !page.common_prefixes.is_empty() {
-                return Ok((page, classes));
+                return Ok(page);
             }
             context.2.after = page.next;
         }
@@ -50,7 +50,7 @@ impl Gateway {
         bucket: &UsableBucket,
         at: Option<VersionId>,
         request: &ListObjects,
-    ) -> Result<(ListPage, StorageClasses), Error> {
+    ) -> Result<ListPage, Error> {
         let &UsableBucket { id, ref record } = bucket;
         let owner = translate::owner(&record.owner);
         let mut page = ListPage {
@@ -58,10 +58,10 @@ impl Gateway {
             entries: Vec::new(),
             common_prefixes: Vec::new(),
             next: None,
+            classes: StorageClasses::new(),
         };
-        let mut classes = StorageClasses::new();
         if request.limit == 0 {
-            return Ok((page, classes));
+            return Ok(page);
         }
         let prefix = bytes_of(&request.prefix);
         let delimiter = request.delimiter.as_deref().map_or(Bytes::new(), bytes_of);
@@ -89,11 +89,12 @@ impl Gateway {
                 queries::ListEntry::Prefix(prefix) => page.common_prefixes.push(text(&prefix)?),
                 queries::ListEntry::Object(key, record) => {
                     page.entries.push(list_entry(&key, &record)?);
-                    classes.extend(record.storage_class.map(|class| (key.as_str().to_owned(), class)));
+                    page.classes
+                        .extend(record.storage_class.map(|class| (key.as_str().to_owned(), class)));
                 }
             }
         }
-        Ok((page, classes))
+        Ok(page)
     }
 }
 

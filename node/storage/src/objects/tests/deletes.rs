@@ -32,13 +32,13 @@ async fn batch_delete_reports_partial_success_on_lost_command() {
     for n in 0..230 {
         world.put(&format!("k{n:03}"), &body).await.unwrap();
     }
-    let objects: Vec<_> = (0..230).map(|n| delete(&format!("k{n:03}"))).collect();
+    let objects: Vec<_> = (0..230).map(|n| delete(&format!("k{n:03}")).into()).collect();
     let delete_all = async || {
         let bucket = api_s3::port::BucketName::new("bucket").unwrap();
         let (view, caller) = (world.view().await, world.caller());
         world
             .gateway
-            .delete_objects(view, caller, bucket, objects.clone())
+            .delete_versions(view, caller, bucket, objects.clone())
             .await
     };
     // Three commands of at most a hundred keys; of the second one nothing is heard.

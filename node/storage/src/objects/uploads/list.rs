@@ -22,7 +22,7 @@ impl Gateway {
         view: &RequestView,
         caller: &Caller,
         request: &ListParts,
-    ) -> Result<(PartPage, Option<String>), Error> {
+    ) -> Result<PartPage, Error> {
         let open = self.open_upload(
             view,
             caller,
@@ -59,14 +59,14 @@ impl Gateway {
                 })
             })
             .collect::<Result<_, Error>>()?;
-        let page = PartPage {
+        Ok(PartPage {
             owner,
             initiator,
             checksum: checksum_kind(&open.record),
             parts,
             truncated,
-        };
-        Ok((page, open.record.storage_class))
+            storage_class: open.record.storage_class,
+        })
     }
 
     pub(crate) fn do_list_uploads(
@@ -74,7 +74,7 @@ impl Gateway {
         view: &RequestView,
         caller: &Caller,
         request: &ListUploads,
-    ) -> Result<(UploadPage, StorageClasses), Error> {
+    ) -> Result<UploadPage, Error> {
         let UsableBucket { id, record } = self.authorize(
             view.tables(),
             caller,
@@ -88,10 +88,10 @@ impl Gateway {
             uploads: Vec::new(),
             common_prefixes: Vec::new(),
             next: None,
+            classes: StorageClasses::new(),
         };
-        let mut classes = StorageClasses::new();
         if request.limit == 0 {
-            return Ok((page, classes));
+            return Ok(page);
         }
         let prefix = bytes_of(&request.prefix);
         let delimiter = request.delimiter.as_deref().map_or(Bytes::new(), bytes_of);
@@ -113,7 +113,7 @@ impl Gateway {
                 UploadEntry::Upload(key, upload, record) => {
                     let upload = translate::port_upload_id(upload);
                     if let Some(class) = &record.storage_class {
-                        classes.insert(upload.as_str().to_owned(), class.clone());
+                        page.classes.insert(upload.as_str().to_owned(), class.clone());
                     }
                     page.uploads.push(UploadInfo {
                         key: translate::port_object_key(&key).ok_or(Error::Internal)?,
@@ -128,7 +128,7 @@ impl Gateway {
                 }
             }
         }
-        Ok((page, classes))
+        Ok(page)
     }
 }
 

@@ -123,9 +123,12 @@ async fn add_markers(world: &World, key: &str, count: usize) {
         key: key_of(key),
         conditions: WriteConditions::default(),
     };
-    let objects = std::iter::repeat_with(delete).take(count).collect();
+    let objects = std::iter::repeat_with(delete)
+        .take(count)
+        .map(Into::into)
+        .collect();
     let view = world.view().await;
-    let deleted = world.gateway.delete_objects(view, world.caller(), name, objects);
+    let deleted = world.gateway.delete_versions(view, world.caller(), name, objects);
     for result in Box::pin(deleted).await.unwrap() {
         assert!(result.unwrap().marker.is_some());
     }

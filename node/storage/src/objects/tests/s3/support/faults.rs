@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_s3::documents::website::Website;
 use api_s3::port::feed::{ChangePage, FeedCursor, ReadChanges};
 use api_s3::port::*;
 use bytes::Bytes;
@@ -99,6 +100,44 @@ impl ObjectGateway for TestGateway {
         self.world().gateway.identify_anonymous(barrier).await
     }
 
+    fn staleness(&self, view: &Self::View) -> Option<Duration> {
+        self.world().gateway.staleness(view)
+    }
+
+    fn open_session(
+        &self,
+        view: &Self::View,
+        access_key: &str,
+        token: &str,
+    ) -> Result<Arc<Session>, SessionError> {
+        self.world().gateway.open_session(view, access_key, token)
+    }
+
+    fn admit(&self, caller: &Caller) -> Result<(), Error> {
+        self.world().gateway.admit(caller)
+    }
+
+    async fn website(
+        &self,
+        view: &Self::View,
+        host: String,
+        subdomain: Option<BucketName>,
+    ) -> Result<Option<(BucketName, Arc<Website>)>, Error> {
+        self.world().gateway.website(view, host, subdomain).await
+    }
+
+    async fn find_page(
+        &self,
+        view: &Self::View,
+        caller: Caller,
+        request: FindObject,
+    ) -> Result<Found<Self::Handle>, Error> {
+        self.enter("find_page")
+            .await?
+            .find_page(view, caller, request)
+            .await
+    }
+
     async fn bucket_documents(
         &self,
         view: &Self::View,
@@ -185,17 +224,13 @@ impl ObjectGateway for TestGateway {
         change_object(resource: Resource, change: raft_types::commands::ObjectChange) -> Option<VersionId>;
         copy_object(request: CopyObject) -> Copied<StoredObject>;
         copy_part(request: CopyPart) -> Copied<StoredPart>;
-        delete_object(request: DeleteObject) -> DeletedObject;
-        delete_objects(bucket: BucketName, objects: Vec<DeleteObject>) -> Vec<Result<DeletedObject, Error>>;
         delete_versions(bucket: BucketName, versions: Vec<DeleteVersion>) -> Vec<Result<DeletedObject, Error>>;
         list_objects(request: ListObjects) -> ListPage;
         list_versions(request: ListVersions) -> VersionPage;
         read_changes(request: ReadChanges) -> Option<ChangePage>;
         create_upload(request: CreateUpload) -> CreatedUpload;
         list_parts(request: ListParts) -> PartPage;
-        list_parts_with_class(request: ListParts) -> (PartPage, Option<String>);
         list_uploads(request: ListUploads) -> UploadPage;
-        list_uploads_with_classes(request: ListUploads) -> (UploadPage, StorageClasses);
         complete_upload(request: CompleteUpload) -> CompletedObject;
         abort_upload(request: UploadRef) -> ();
     }
