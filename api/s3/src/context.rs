@@ -12,8 +12,8 @@ use raft_types::records::{
 use zeroize::Zeroizing;
 
 pub use client::{AuthType, Client, TlsVersion};
+pub use kms::KmsEncryption;
 pub(crate) use kms::key_name;
-pub use kms::{KmsEncryption, KmsReport};
 
 /// The storage classes of AWS.
 pub(crate) const STORAGE_CLASSES: &[&str] = &[
@@ -101,8 +101,6 @@ pub struct RequestContext {
     pub kms: Option<KmsEncryption>,
     /// Whether a copy stays under its source's named key, unless it goes to another bucket with a default key.
     pub keeps_kms_key: bool,
-    /// Receives the named key of a write.
-    pub kms_report: KmsReport,
     /// The settings of a new bucket.
     pub new_bucket: BucketChange,
     /// The tags of a new bucket.

@@ -22,6 +22,7 @@ mod conditions;
 mod configuration;
 mod copy;
 mod denial;
+mod early_kms;
 mod error;
 pub mod feed;
 mod identity;
@@ -45,10 +46,10 @@ use raft_types::replication::{PeerRequest, PeerResponse};
 use crate::documents::BucketDocuments;
 use crate::documents::website::Website;
 
+pub use crate::context::KmsEncryption;
 pub use crate::context::{
     AuthType, BucketChange, Client, Connection, CustomerKey, RequestContext, TlsVersion,
 };
-pub use crate::context::{KmsEncryption, KmsReport};
 pub use crate::time::UnixMillis;
 pub use body::{BodyError, Digests, VerifiedBody};
 pub use bucket::{BucketInfo, BucketList, CreateBucket, ListBuckets};
@@ -57,6 +58,7 @@ pub use conditions::{ETagMatch, ReadConditions, ReadVerdict, WriteConditions};
 pub use configuration::{ObjectDescription, ObjectDetails, Resource, StorageClasses};
 pub use copy::{Copied, CopyObject, CopyPart, CopySource};
 pub use denial::Denial;
+pub use early_kms::EarlyKms;
 pub use error::{Condition, Error};
 pub use identity::{Caller, Credential, Owner, RequestId, RequestInfo, SecretKey};
 pub use intent::Intent;
@@ -278,6 +280,7 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         view: Self::View,
         caller: Caller,
         request: CompleteUpload,
+        early_kms: EarlyKms,
     ) -> impl Future<Output = Result<CompletedObject, Error>> + Send;
 
     /// Aborts an upload. [`Error::NoSuchUpload`] once it was completed or aborted.
@@ -294,6 +297,7 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         view: Self::View,
         caller: Caller,
         request: CopyObject,
+        early_kms: EarlyKms,
     ) -> impl Future<Output = Result<Copied<StoredObject>, Error>> + Send;
 
     /// Stores a part whose bytes are read from an object.
@@ -302,6 +306,7 @@ pub trait ObjectGateway: Clone + Send + Sync + 'static {
         view: Self::View,
         caller: Caller,
         request: CopyPart,
+        early_kms: EarlyKms,
     ) -> impl Future<Output = Result<Copied<StoredPart>, Error>> + Send;
 
     /// Authorizes a request, and returns the settings of its bucket.

@@ -154,6 +154,7 @@ impl ObjectGateway for Gateway {
             version: None,
             checksum: None,
             encryption: Encryption::None,
+            kms: None,
         })
     }
 
@@ -171,9 +172,9 @@ impl ObjectGateway for Gateway {
         abort_upload(Caller, UploadRef) -> ();
         bucket_location(Caller, BucketName) -> BucketInfo;
         change_object(Caller, Resource, ObjectChange) -> Option<VersionId>;
-        complete_upload(Caller, CompleteUpload) -> CompletedObject;
-        copy_object(Caller, CopyObject) -> Copied<StoredObject>;
-        copy_part(Caller, CopyPart) -> Copied<StoredPart>;
+        complete_upload(Caller, CompleteUpload, EarlyKms) -> CompletedObject;
+        copy_object(Caller, CopyObject, EarlyKms) -> Copied<StoredObject>;
+        copy_part(Caller, CopyPart, EarlyKms) -> Copied<StoredPart>;
         create_bucket(Caller, CreateBucket) -> ();
         create_upload(Caller, CreateUpload) -> CreatedUpload;
         delete_bucket(Caller, BucketName) -> ();

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use api_s3::documents::Permission;
 use api_s3::port::{
-    BucketList, BucketName, BucketSettings, ByteRange, Caller, CopyObject, Credential, DeleteVersion, Error,
-    FindObject, Found, ListBuckets, ListObjects, ListPage, ListUploads, ListVersions, ObjectDescription,
-    ObjectDetails, ObjectGateway, ObjectInfo, ObjectKey, Operation, RequestInfo, Resource, SecretKey,
-    VersionId, VersionPage, Versioning,
+    BucketList, BucketName, BucketSettings, ByteRange, Caller, CopyObject, Credential, DeleteVersion,
+    EarlyKms, Error, FindObject, Found, ListBuckets, ListObjects, ListPage, ListUploads, ListVersions,
+    ObjectDescription, ObjectDetails, ObjectGateway, ObjectInfo, ObjectKey, Operation, RequestInfo, Resource,
+    SecretKey, VersionId, VersionPage, Versioning,
 };
 use api_s3::s3::{ObservedCall, RequestIds, S3Service};
 use bytes::Bytes;
@@ -343,7 +343,11 @@ impl Store {
         }
         context.attributes.grants = grants;
         let caller = self.caller.clone().with_context(context);
-        let copied = Box::pin(self.gateway().copy_object(view, caller, request)).await;
+        let copied = Box::pin(
+            self.gateway()
+                .copy_object(view, caller, request, EarlyKms::default()),
+        )
+        .await;
         call.finish(copied.map(drop))
     }
 

@@ -1,7 +1,5 @@
 //! The SSE-KMS parameters of a request or an object.
 
-use std::sync::{Arc, Mutex};
-
 use raft_types::named_key::DEFAULT_KEY;
 
 /// A named key and an encryption context.
@@ -32,26 +30,4 @@ pub(crate) fn key_name(id: &str) -> &str {
     let literal = id.split_once("${").map_or(id, |(before, _)| before);
     let start = literal.rfind(['/', ':']).map_or(0, |separator| separator + 1);
     id.split_at(start).1
-}
-
-/// Tells the front end which key a write has used, because the released result types have no field for that. Clones
-/// share the value, and the default discards it.
-#[derive(Debug, Clone, Default)]
-pub struct KmsReport(Option<Arc<Mutex<Option<KmsEncryption>>>>);
-
-impl KmsReport {
-    pub(crate) fn wanted() -> Self {
-        Self(Some(Arc::default()))
-    }
-
-    /// Records the key. A retry can replace it.
-    pub fn set(&self, used: Option<KmsEncryption>) {
-        if let Some(Ok(mut cell)) = self.0.as_deref().map(Mutex::lock) {
-            *cell = used;
-        }
-    }
-
-    pub(crate) fn get(&self) -> Option<KmsEncryption> {
-        self.0.as_ref()?.lock().ok()?.clone()
-    }
 }

@@ -6,6 +6,7 @@ use super::configuration::StorageClasses;
 use super::identity::Owner;
 use super::name::{BucketName, ETag, ObjectKey, PartNumber, UploadId, VersionId};
 use super::object::ObjectMetadata;
+use crate::context::KmsEncryption;
 use crate::time::UnixMillis;
 
 /// An upload to begin.
@@ -48,6 +49,8 @@ pub struct StoredPart {
     pub etag: ETag,
     /// Its checksum.
     pub checksum: Option<Checksum>,
+    /// Its SSE-KMS parameters.
+    pub kms: Option<KmsEncryption>,
 }
 
 /// One page of the parts of an upload.
@@ -188,4 +191,6 @@ pub struct CompletedObject {
     pub checksum: Option<ObjectChecksum>,
     /// Whether it is encrypted.
     pub encryption: super::Encryption,
+    /// Its SSE-KMS parameters.
+    pub kms: Option<KmsEncryption>,
 }

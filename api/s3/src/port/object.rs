@@ -94,6 +94,8 @@ pub struct StoredObject {
     pub checksum: Option<ObjectChecksum>,
     /// Whether it is encrypted.
     pub encryption: Encryption,
+    /// Its SSE-KMS parameters.
+    pub kms: Option<KmsEncryption>,
 }
 
 /// A newly created upload.
@@ -103,6 +105,8 @@ pub struct CreatedUpload {
     pub upload: UploadId,
     /// Whether its parts will be encrypted.
     pub encryption: Encryption,
+    /// Its SSE-KMS parameters.
+    pub kms: Option<KmsEncryption>,
 }
 
 /// An object to find.

@@ -32,7 +32,7 @@ use super::ops::{COPY_SOURCE, Call, DocumentMemory, FORM_MEMORY, Waiters, dispat
 use super::reply::{Content, Reply, ReplyBody};
 use super::request::{
     Headers, Query, Target, bucket_of_host, check_amz_headers, echo_customer_key, guard, host,
-    refuse_blocked_key, request_context, route, write_kms,
+    refuse_blocked_key, request_context, route,
 };
 use super::shares;
 use super::signer::{refused_session, session_token};
@@ -324,7 +324,6 @@ impl<G: ObjectGateway> Inner<G> {
         if self.config.domain.is_none() && misdirected::looks_host_style(operation, parts, &query) {
             Box::pin(self.refuse_bucket_in_host(parts, &info, &caller)).await?;
         }
-        let kms_report = caller.context().kms_report.clone();
         let call = Call {
             service: self,
             parts,
@@ -344,7 +343,6 @@ impl<G: ObjectGateway> Inner<G> {
                     record.unauthenticated = Some(MISSING_CREDENTIALS);
                 }
             })?;
-        write_kms(&mut reply.headers, kms_report.get().as_ref());
         echo_customer_key(&headers, &mut reply.headers);
         Ok(reply)
     }

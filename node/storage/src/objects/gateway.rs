@@ -10,10 +10,10 @@ use api_s3::port::feed::{ChangePage, FeedCursor, ReadChanges};
 use api_s3::port::{
     BucketChange, BucketInfo, BucketList, BucketName, BucketSettings, ByteRange, Caller, CompleteUpload,
     CompletedObject, Copied, CopyObject, CopyPart, CreateBucket, CreateUpload, CreatedUpload, Credential,
-    DeleteVersion, DeletedObject, Error, FindObject, Found, Intent, ListBuckets, ListObjects, ListPage,
-    ListParts, ListUploads, ListVersions, ObjectDescription, ObjectDetails, ObjectGateway, Operation,
-    PartPage, PutObject, RequestInfo, Resource, Session, SessionError, StoredObject, StoredPart, UploadPage,
-    UploadPart, UploadRef, VerifiedBody, VersionId, VersionPage, Versioning,
+    DeleteVersion, DeletedObject, EarlyKms, Error, FindObject, Found, Intent, ListBuckets, ListObjects,
+    ListPage, ListParts, ListUploads, ListVersions, ObjectDescription, ObjectDetails, ObjectGateway,
+    Operation, PartPage, PutObject, RequestInfo, Resource, Session, SessionError, StoredObject, StoredPart,
+    UploadPage, UploadPart, UploadRef, VerifiedBody, VersionId, VersionPage, Versioning,
 };
 use api_s3::s3::body::BodyResources;
 use raft_types::IncarnationCounter;
@@ -307,7 +307,7 @@ impl ObjectGateway for Gateway {
     ) -> Result<StoredPart, Error> {
         self.check_writable(&view).await?;
         let caller = caller.intending(Intent::UploadPart(None));
-        self.do_upload_part(view, caller, request, body, 0).await
+        self.do_upload_part(view, caller, request, body, 0, None).await
     }
 
     async fn list_parts(
@@ -342,10 +342,11 @@ impl ObjectGateway for Gateway {
         view: RequestView,
         caller: Caller,
         request: CompleteUpload,
+        early_kms: EarlyKms,
     ) -> Result<CompletedObject, Error> {
         self.check_writable(&view).await?;
         let caller = caller.intending(Intent::CompleteUpload(&request.conditions));
-        self.do_complete_upload(view, caller, request).await
+        self.do_complete_upload(view, caller, request, early_kms).await
     }
 
     async fn abort_upload(&self, view: RequestView, caller: Caller, request: UploadRef) -> Result<(), Error> {
@@ -358,10 +359,11 @@ impl ObjectGateway for Gateway {
         view: RequestView,
         caller: Caller,
         request: CopyObject,
+        early_kms: EarlyKms,
     ) -> Result<Copied<StoredObject>, Error> {
         self.check_writable(&view).await?;
         let caller = caller.intending(Intent::Copy(&request));
-        self.do_copy_object(view, caller, request).await
+        self.do_copy_object(view, caller, request, &early_kms).await
     }
 
     async fn copy_part(
@@ -369,10 +371,11 @@ impl ObjectGateway for Gateway {
         view: RequestView,
         caller: Caller,
         request: CopyPart,
+        early_kms: EarlyKms,
     ) -> Result<Copied<StoredPart>, Error> {
         self.check_writable(&view).await?;
         let caller = caller.intending(Intent::UploadPart(Some(&request.source)));
-        self.do_copy_part(view, caller, request).await
+        self.do_copy_part(view, caller, request, &early_kms).await
     }
 
     async fn bucket_settings(

@@ -3,8 +3,9 @@
 use api_s3::port::{
     BucketName, ByteRange, Caller, ChecksumAlgorithm, ChecksumType, CompleteUpload, CompletedObject,
     CompletedPart, CopyObject, CopySource, CreateBucket, CreateUpload, DeleteObject, DeletedObject,
-    ETagMatch, Error, FindObject, KmsEncryption, ObjectGateway, ObjectKey, ObjectMetadata, PartNumber,
-    PutObject, StoredObject, StoredPart, UploadId, UploadPart, UploadRef, Versioning, WriteConditions,
+    ETagMatch, EarlyKms, Error, FindObject, KmsEncryption, ObjectGateway, ObjectKey, ObjectMetadata,
+    PartNumber, PutObject, StoredObject, StoredPart, UploadId, UploadPart, UploadRef, Versioning,
+    WriteConditions,
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -293,7 +294,7 @@ impl World {
         };
         let copied = self
             .gateway
-            .copy_object(self.view().await, self.caller(), request);
+            .copy_object(self.view().await, self.caller(), request, EarlyKms::default());
         copied.await.unwrap().stored
     }
 
@@ -375,7 +376,7 @@ impl World {
     ) -> Result<CompletedObject, Error> {
         let request = complete_upload(key, upload, parts);
         self.gateway
-            .complete_upload(self.view().await, self.caller(), request)
+            .complete_upload(self.view().await, self.caller(), request, EarlyKms::default())
             .await
     }
 
@@ -388,7 +389,11 @@ impl World {
     ) -> tokio::task::JoinHandle<Result<CompletedObject, Error>> {
         let (gateway, view, caller) = (self.gateway.clone(), self.view().await, self.caller());
         let request = complete_upload(key, upload, parts);
-        tokio::spawn(async move { gateway.complete_upload(view, caller, request).await })
+        tokio::spawn(async move {
+            gateway
+                .complete_upload(view, caller, request, EarlyKms::default())
+                .await
+        })
     }
 
     /// Aborts an upload.

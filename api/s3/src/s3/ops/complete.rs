@@ -14,7 +14,7 @@ use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 use crate::s3::incoming::Payload;
 use crate::s3::reply::Reply;
-use crate::s3::request::{Headers, write_conditions};
+use crate::s3::request::{Headers, write_conditions, write_kms};
 use crate::s3::xml::{self, CompleteError};
 
 /// Maximum size in bytes of a list of parts: 10,000 of them with SHA-256, on lines of their own.
@@ -63,15 +63,17 @@ where
         size,
     };
     let reply = SlowReply::new(&call)?;
+    let early_kms = reply.early_kms.clone();
     let gateway = service.gateway.clone();
     let view = call.view;
     let caller = call.caller;
     let bucket = bucket.clone();
     let key = key.clone();
     let operation = async move {
-        let object = gateway.complete_upload(view, caller, request).await?;
+        let object = gateway.complete_upload(view, caller, request, early_kms).await?;
         let mut headers = HeaderMap::new();
         write_stored(&mut headers, object.version.as_ref(), object.encryption);
+        write_kms(&mut headers, object.kms.as_ref());
         Ok((headers, xml::complete_result(&location, &bucket, &key, &object)))
     };
     reply.run(operation).await

@@ -14,7 +14,7 @@ use crate::s3::error::S3Error;
 use crate::s3::percent::{Plus, decode};
 use crate::s3::reply::Reply;
 use crate::s3::request::{
-    Headers, Query, Target, WEBSITE_REDIRECT, metadata, source_conditions, write_conditions,
+    Headers, Query, Target, WEBSITE_REDIRECT, metadata, source_conditions, write_conditions, write_kms,
 };
 use crate::s3::xml;
 
@@ -50,13 +50,14 @@ pub(super) async fn copy_object<G: ObjectGateway>(call: Call<'_, G>) -> Result<R
     };
     refuse_pointless_copy(headers, &request)?;
     let reply = SlowReply::new(&call)?;
+    let early_kms = reply.early_kms.clone();
     let gateway = call.service.gateway.clone();
     let view = call.view;
     let caller = call.caller;
     let source = request.source.clone();
     let operation = async move {
         let copied = gateway
-            .copy_object(view, caller, request)
+            .copy_object(view, caller, request, early_kms)
             .await
             .map_err(|error| copy_failed(error, &source))?;
         let mut headers = source_version(copied.source_version.as_ref());
@@ -65,6 +66,7 @@ pub(super) async fn copy_object<G: ObjectGateway>(call: Call<'_, G>) -> Result<R
             copied.stored.version.as_ref(),
             copied.stored.encryption,
         );
+        write_kms(&mut headers, copied.stored.kms.as_ref());
         Ok((headers, xml::copy_object_result(&copied)))
     };
     reply.run(operation).await
@@ -78,17 +80,19 @@ pub(super) async fn copy_part<G: ObjectGateway>(call: Call<'_, G>) -> Result<Rep
     };
     let encryption = call.service.config.encryption;
     let reply = SlowReply::new(&call)?;
+    let early_kms = reply.early_kms.clone();
     let gateway = call.service.gateway.clone();
     let view = call.view;
     let caller = call.caller;
     let source = request.source.clone();
     let operation = async move {
         let copied = gateway
-            .copy_part(view, caller, request)
+            .copy_part(view, caller, request, early_kms)
             .await
             .map_err(|error| copy_failed(error, &source))?;
         let mut headers = source_version(copied.source_version.as_ref());
         write_part_encryption(&mut headers, encryption);
+        write_kms(&mut headers, copied.stored.kms.as_ref());
         Ok((headers, xml::copy_part_result(&copied)))
     };
     reply.run(operation).await

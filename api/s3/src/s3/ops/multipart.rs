@@ -15,7 +15,7 @@ use crate::s3::code::ErrorCode;
 use crate::s3::error::S3Error;
 use crate::s3::incoming::Payload;
 use crate::s3::reply::Reply;
-use crate::s3::request::{Headers, metadata, refuse_conditions};
+use crate::s3::request::{Headers, metadata, refuse_conditions, write_kms};
 use crate::s3::xml::{PartListEcho, UploadListEcho, initiate_result, part_list, upload_list};
 
 pub(super) async fn create_upload<G, B>(
@@ -46,6 +46,7 @@ where
         .await?;
     let mut reply = Reply::xml(initiate_result(bucket, key, &created.upload));
     write_encryption(&mut reply.headers, created.encryption);
+    write_kms(&mut reply.headers, created.kms.as_ref());
     if let Some((algorithm, kind)) = checksum {
         let name = HeaderName::from_static("x-amz-checksum-algorithm");
         reply

@@ -12,7 +12,7 @@ use crate::s3::checksum::encode;
 use crate::s3::error::S3Error;
 use crate::s3::incoming::Payload;
 use crate::s3::reply::Reply;
-use crate::s3::request::{Headers, metadata, refuse_conditions, write_conditions};
+use crate::s3::request::{Headers, metadata, refuse_conditions, write_conditions, write_kms};
 
 pub(super) async fn put_object<G, B>(
     call: Call<'_, G>,
@@ -56,6 +56,7 @@ where
     let mut reply = Reply::empty(StatusCode::OK);
     write_etag(&mut reply.headers, &stored.etag)?;
     write_stored(&mut reply.headers, stored.version.as_ref(), stored.encryption);
+    write_kms(&mut reply.headers, stored.kms.as_ref());
     super::attributes::write_details(
         &mut reply.headers,
         ObjectDetails {
@@ -95,6 +96,7 @@ where
     let mut reply = Reply::empty(StatusCode::OK);
     write_etag(&mut reply.headers, &stored.etag)?;
     write_part_encryption(&mut reply.headers, service.config.encryption);
+    write_kms(&mut reply.headers, stored.kms.as_ref());
     if let Some(checksum) = &stored.checksum
         && let Ok(value) = HeaderValue::try_from(encode(checksum))
     {

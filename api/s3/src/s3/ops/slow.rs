@@ -1,26 +1,28 @@
 //! Responses to operations that can outlast a client's read timeout.
 //!
 //! After `keep_alive` the response starts with 200 and white space, and the result or error document follows in the
-//! body, as on AWS. Such a response has no result headers.
+//! body, as on AWS. Of the result headers, such a response has only those of SSE-KMS.
 
 use std::sync::Arc;
 
 use http::HeaderMap;
 
 use super::Call;
-use crate::port::{BucketName, ObjectGateway, ObjectKey, RequestId};
+use crate::port::{BucketName, EarlyKms, ObjectGateway, ObjectKey, RequestId};
 use crate::s3::error::S3Error;
 use crate::s3::reply::Reply;
+use crate::s3::request::write_kms;
 use crate::s3::service::Inner;
 use crate::s3::xml::{self, DECLARATION, ErrorContext};
 
-/// What an error document needs once the request is gone.
+/// What a late response needs once the request is gone.
 pub(super) struct SlowReply<G> {
     service: Arc<Inner<G>>,
     bucket: BucketName,
     key: ObjectKey,
     resource: String,
     id: RequestId,
+    pub(super) early_kms: EarlyKms,
 }
 
 impl<G: ObjectGateway> SlowReply<G> {
@@ -32,6 +34,7 @@ impl<G: ObjectGateway> SlowReply<G> {
             key: key.clone(),
             resource: call.parts.uri.path().to_owned(),
             id: call.id,
+            early_kms: EarlyKms::default(),
         })
     }
 
@@ -48,6 +51,7 @@ impl<G: ObjectGateway> SlowReply<G> {
             reply.headers.extend(headers);
             return Ok(reply);
         }
+        let kms = self.early_kms.get();
         let late = async move {
             match operation.await {
                 Ok((_, document)) => (document, None),
@@ -63,6 +67,8 @@ impl<G: ObjectGateway> SlowReply<G> {
                 }
             }
         };
-        Ok(Reply::keep_alive(Box::pin(late), period))
+        let mut reply = Reply::keep_alive(Box::pin(late), period);
+        write_kms(&mut reply.headers, kms.as_ref());
+        Ok(reply)
     }
 }

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 use super::Headers;
 use super::encryption::requested_kms;
 use super::metadata::website_redirect;
-use crate::context::{KmsReport, STORAGE_CLASSES, Stated};
+use crate::context::{STORAGE_CLASSES, Stated};
 use crate::documents::{self, BucketDocuments, Ownership};
 use crate::port::{BucketChange, Client, Connection, CustomerKey, Operation, RequestContext};
 use crate::s3::code::ErrorCode;
@@ -71,9 +71,6 @@ pub(crate) fn request_context(
         operation,
         Op::UploadPart | Op::UploadPartCopy | Op::CompleteMultipartUpload
     );
-    if context.creates_object || context.continues_upload || operation == Op::CreateMultipartUpload {
-        context.kms_report = KmsReport::wanted();
-    }
     match operation {
         Op::PutObject | Op::PostObject | Op::CopyObject | Op::CreateMultipartUpload => {
             new_object(headers, &mut context)?;

@@ -195,6 +195,7 @@ mod tests {
                 parts: Some(2),
             }),
             encryption: Encryption::None,
+            kms: None,
         };
         let bucket = BucketName::new("books").unwrap();
         let key = ObjectKey::new("a&b").unwrap();

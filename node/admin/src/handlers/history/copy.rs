@@ -4,7 +4,7 @@ use api_admin::AdminCaller;
 use api_admin::proto::{CopySnapshotRequest, RestoreProgress};
 use api_s3::port::{
     self as s3, ByteRange, Caller, CompleteUpload, CompletedPart, CopyObject, CopyPart, CopySource,
-    CreateBucket, CreateUpload, ETagMatch, FindObject, ObjectGateway, PartNumber, ReadConditions,
+    CreateBucket, CreateUpload, ETagMatch, EarlyKms, FindObject, ObjectGateway, PartNumber, ReadConditions,
     RequestContext, UploadPart, UploadRef, WriteConditions,
 };
 use futures_util::{FutureExt, StreamExt, stream};
@@ -145,7 +145,12 @@ impl Copier {
         };
         let copied = self
             .gateway
-            .copy_object(self.view().await?, self.caller.clone(), request)
+            .copy_object(
+                self.view().await?,
+                self.caller.clone(),
+                request,
+                EarlyKms::default(),
+            )
             .boxed();
         copied.await.map(drop)
     }
@@ -199,7 +204,12 @@ impl Copier {
             };
             let copied = self
                 .gateway
-                .copy_part(self.view().await?, self.caller.clone(), request)
+                .copy_part(
+                    self.view().await?,
+                    self.caller.clone(),
+                    request,
+                    EarlyKms::default(),
+                )
                 .boxed();
             let etag = copied.await?.stored.etag;
             parts.push(CompletedPart {
@@ -218,7 +228,12 @@ impl Copier {
         };
         let completed = self
             .gateway
-            .complete_upload(self.view().await?, self.caller.clone(), request)
+            .complete_upload(
+                self.view().await?,
+                self.caller.clone(),
+                request,
+                EarlyKms::default(),
+            )
             .boxed();
         completed.await.map(drop)
     }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use api_s3::port;
-use api_s3::port::{ByteRange, CopyPart, CopySource, ObjectGateway, PartNumber, UploadPart, UploadRef};
+use api_s3::port::{
+    ByteRange, CopyPart, CopySource, EarlyKms, ObjectGateway, PartNumber, UploadPart, UploadRef,
+};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::select_all;
@@ -123,7 +125,7 @@ async fn copy_part(world: &World) {
     };
     let copied = world
         .gateway
-        .copy_part(world.view().await, world.caller(), request);
+        .copy_part(world.view().await, world.caller(), request, EarlyKms::default());
     let part = Box::pin(copied).await.unwrap().stored;
     world.complete("copy", &upload, &[(1, &part)]).await.unwrap();
 }

@@ -205,18 +205,17 @@ impl Gateway {
         Ok(kms)
     }
 
-    /// Checks and reports the key that an upload was created with.
+    /// Checks and returns the key that an upload was created with.
     pub(crate) fn check_upload_key(
         &self,
         tables: &impl ReadTables,
         caller: &Caller,
         bucket: BucketId,
         metadata: &[MetadataPair],
-    ) -> Result<(), Error> {
+    ) -> Result<Option<KmsEncryption>, Error> {
         let kms = stored(metadata);
         self.check_write_key(tables, Some(caller), bucket, kms.as_ref())?;
-        caller.context().kms_report.set(kms);
-        Ok(())
+        Ok(kms)
     }
 
     /// Migrations use a bucket's default key without a grant, so setting it needs one.

@@ -3,7 +3,10 @@
 //! A retry of a completed request gets the recorded result, and commits nothing.
 
 use api_s3::documents::Permission;
-use api_s3::port::{Caller, CompleteUpload, CompletedObject, Encryption, Error, ObjectChecksum, UploadRef};
+use api_s3::port::{
+    Caller, CompleteUpload, CompletedObject, EarlyKms, Encryption, Error, KmsEncryption, ObjectChecksum,
+    UploadRef,
+};
 use raft_machine::public_ids;
 use raft_machine::queries::{self, Lookup};
 use raft_types::commands::{self, UploadTarget};
@@ -27,6 +30,7 @@ struct CompleteRequest {
     gateway: Gateway,
     caller: Caller,
     request: CompleteUpload,
+    early_kms: EarlyKms,
 }
 
 /// The result of the checks that precede the commit.
@@ -37,6 +41,7 @@ enum AcceptedComplete {
         bucket: UsableBucket,
         target: UploadTarget,
         listed: Listed,
+        kms: Option<KmsEncryption>,
     },
     /// An earlier request has completed the upload, with this result.
     Before(CompletedObject),
@@ -49,6 +54,7 @@ impl Gateway {
         view: RequestView,
         caller: Caller,
         request: CompleteUpload,
+        early_kms: EarlyKms,
     ) -> Result<CompletedObject, Error> {
         // During a transfer, first import the object that this write replaces, if conditions or versioning need it.
         // Only an authorized request may cause an import.
@@ -70,17 +76,19 @@ impl Gateway {
             gateway: self.clone(),
             caller,
             request,
+            early_kms,
         };
         let (complete, accepted) = view
             .query_on_disk(complete, |view, complete| complete.accept(view))
             .await?;
         drop(view);
-        let (bucket, target, listed) = match accepted {
+        let (bucket, target, listed, kms) = match accepted {
             AcceptedComplete::Now {
                 bucket,
                 target,
                 listed,
-            } => (bucket, target, listed),
+                kms,
+            } => (bucket, target, listed, kms),
             AcceptedComplete::Before(completed) => return Ok(completed),
         };
 
@@ -101,6 +109,7 @@ impl Gateway {
             version: translate::version(committed.version, committed.is_null, committed.versioning),
             checksum: translate::object_checksum(&committed.checksums, committed.etag.parts.map(u32::from)),
             encryption: self.encryption_of(&bucket.record, upload, size),
+            kms,
         })
     }
 
@@ -123,6 +132,7 @@ impl CompleteRequest {
             gateway,
             caller,
             request,
+            early_kms,
         } = self;
         let open = match gateway.open_upload(view, caller, &request.upload, Permission::PutObject) {
             Ok(open) => open,
@@ -134,7 +144,8 @@ impl CompleteRequest {
             target,
             record,
         } = open;
-        gateway.check_upload_key(view.tables(), caller, bucket.id, &record.metadata)?;
+        let kms = gateway.check_upload_key(view.tables(), caller, bucket.id, &record.metadata)?;
+        early_kms.set(kms.clone());
         decide_early(view.tables(), &bucket, &target.key, &request.conditions)?;
 
         // Compare the list with the stored parts.
@@ -152,6 +163,7 @@ impl CompleteRequest {
             bucket,
             target,
             listed,
+            kms,
         })
     }
 
@@ -181,6 +193,7 @@ impl CompleteRequest {
             gateway,
             caller,
             request,
+            ..
         } = self;
         let UploadRef { bucket, key, upload } = &request.upload;
         let UsableBucket { id, record } =
@@ -193,11 +206,10 @@ impl CompleteRequest {
             .ok_or(Error::NoSuchUpload)?;
         let version = VersionName::of(done.version, done.is_null);
         let found = queries::lookup(view.tables(), id, &key, Some(&version)).map_err(state_fault)?;
-        if let Lookup::Object(object) = found
-            && object.version == done.version
-        {
-            caller.context().kms_report.set(kms::stored(&object.metadata));
-        }
+        let kms = match found {
+            Lookup::Object(object) if object.version == done.version => kms::stored(&object.metadata),
+            _ => None,
+        };
         let shown = if caller.context().replica.is_some() {
             done.version
         } else {
@@ -208,6 +220,7 @@ impl CompleteRequest {
             version: translate::version(shown, done.is_null, done.versioning),
             checksum: completion_checksum(&done),
             encryption: gateway.encryption_of(&record, upload, done.size),
+            kms,
         })
     }
 }

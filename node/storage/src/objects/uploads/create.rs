@@ -62,11 +62,7 @@ impl Gateway {
 
         // Record the SSE-KMS key in the upload's metadata, from which each part takes it.
         create.request.metadata.set_kms(kms.as_ref());
-        create
-            .caller
-            .context()
-            .kms_report
-            .set(create.request.metadata.kms());
+        let stored_kms = create.request.metadata.kms();
         drop(view);
 
         // Choose the backends that all parts will prefer. On full storage this may wait for space.
@@ -108,6 +104,7 @@ impl Gateway {
         Ok(CreatedUpload {
             upload: translate::port_upload_id(upload),
             encryption,
+            kms: stored_kms,
         })
     }
 }

@@ -2,8 +2,8 @@
 
 use api_s3::documents::Permission;
 use api_s3::port::{
-    Caller, ChecksumAlgorithm, ChecksumType, Digests, ETag, Error, StoredPart, UploadPart, VerifiedBody,
-    WriteConditions,
+    Caller, ChecksumAlgorithm, ChecksumType, Digests, ETag, EarlyKms, Error, KmsEncryption, StoredPart,
+    UploadPart, VerifiedBody, WriteConditions,
 };
 use raft_types::commands::{CommitPart, OrderStamp, UploadTarget, Written};
 use raft_types::records::{UploadRecord, Versioning};
@@ -37,10 +37,11 @@ struct AcceptedPart {
     route: WriteRoute,
     /// The order for the footer of a replicated version that arrives after a newer one.
     late_order: Option<OrderStamp>,
+    kms: Option<KmsEncryption>,
 }
 
 impl Gateway {
-    /// Stores a part. A copy passes the memory that reading its source needs.
+    /// Stores a part. A copy passes the memory that reading its source needs, and `early_kms`.
     pub(crate) async fn do_upload_part<B: VerifiedBody>(
         &self,
         view: RequestView,
@@ -48,6 +49,7 @@ impl Gateway {
         request: UploadPart,
         mut body: B,
         source_memory: u64,
+        early_kms: Option<&EarlyKms>,
     ) -> Result<StoredPart, Error> {
         // Accept or refuse the request before reading any of its body.
         self.check_size(body.length())?;
@@ -63,7 +65,11 @@ impl Gateway {
             upload,
             route,
             late_order,
+            kms,
         } = accepted;
+        if let Some(early_kms) = early_kms {
+            early_kms.set(kms.clone());
+        }
 
         // Apply the checksum algorithm and the SSE-C key with which the upload was created.
         let computed = part.checksum_to_compute(&upload.record)?;
@@ -95,6 +101,7 @@ impl Gateway {
             Outcome::Done => Ok(StoredPart {
                 etag: ETag::from_md5(digests.md5),
                 checksum: digests.checksum,
+                kms,
             }),
             Outcome::Rejected(why) => Err(rejected("CommitPart", why, &WriteConditions::default())),
             other => Err(unexpected("CommitPart", &other)),
@@ -113,7 +120,7 @@ impl PartRequest {
         } = self;
         let tables = view.tables();
         let upload = gateway.open_upload(view, caller, &request.upload, Permission::PutObject)?;
-        gateway.check_upload_key(tables, caller, upload.bucket.id, &upload.record.metadata)?;
+        let kms = gateway.check_upload_key(tables, caller, upload.bucket.id, &upload.record.metadata)?;
 
         check_algorithm(tables, self.declared_checksum)?;
         gateway.check_bucket_quota(tables, caller, &upload.bucket, None, self.length)?;
@@ -124,6 +131,7 @@ impl PartRequest {
             upload,
             route,
             late_order,
+            kms,
         })
     }
 

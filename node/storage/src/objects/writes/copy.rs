@@ -6,8 +6,8 @@
 
 use api_s3::port::{
     ByteRange, Caller, ChecksumAlgorithm, Condition, Copied, CopyObject, CopyPart, CopySource, ETagMatch,
-    Encryption, Error, FindObject, Found, KmsEncryption, PutObject, ReadVerdict, StoredObject, StoredPart,
-    VerifiedBody,
+    EarlyKms, Encryption, Error, FindObject, Found, KmsEncryption, PutObject, ReadVerdict, StoredObject,
+    StoredPart, VerifiedBody,
 };
 use futures_util::{TryStreamExt as _, stream};
 use raft_types::commands::{CopyReference, NewObject};
@@ -77,6 +77,7 @@ impl Gateway {
         mut view: RequestView,
         caller: Caller,
         request: CopyObject,
+        early_kms: &EarlyKms,
     ) -> Result<Copied<StoredObject>, Error> {
         let source = &request.source;
         let caller = self.with_real_source(&view, caller, source).await?;
@@ -112,8 +113,7 @@ impl Gateway {
                 source.info.metadata.reserved(KMS_KEY) == kms.as_ref().map(KmsEncryption::key_name);
             let metadata = request.metadata.as_mut().unwrap_or(&mut source.info.metadata);
             metadata.set_kms(kms.as_ref());
-            // A slow copy sends its response headers before it ends.
-            caller.context().kms_report.set(metadata.kms());
+            early_kms.set(metadata.kms());
             let algorithm = source.info.checksum.map(|stored| stored.checksum.algorithm());
             let needs_encrypting =
                 source.info.encryption == Encryption::None && self.parts.keys.encrypts(&bucket.record);
@@ -158,6 +158,7 @@ impl Gateway {
         view: RequestView,
         caller: Caller,
         request: CopyPart,
+        early_kms: &EarlyKms,
     ) -> Result<Copied<StoredPart>, Error> {
         let caller = self.with_real_source(&view, caller, &request.source).await?;
         let upload = &request.part.upload;
@@ -184,7 +185,8 @@ impl Gateway {
         let last_modified = translate::millis(self.order(view.read_index()).time);
         let memory = Box::pin(handle.prepay(range)).await?;
         let (body, failure) = self.body_of(handle, range, None);
-        let stored = Box::pin(self.do_upload_part(view, caller, request.part, body, memory)).await;
+        let stored =
+            Box::pin(self.do_upload_part(view, caller, request.part, body, memory, Some(early_kms))).await;
         Ok(Copied {
             stored: stored.map_err(|error| cause(error, &failure))?,
             last_modified,
@@ -289,6 +291,7 @@ impl Gateway {
                     version: translate::version(committed.version, committed.is_null, committed.versioning),
                     checksum: info.checksum,
                     encryption: info.encryption,
+                    kms: metadata.kms(),
                 },
                 last_modified: translate::millis(committed.modified),
                 source_version: info.version,

@@ -149,8 +149,12 @@ impl Gateway {
             Outcome::Rejected(why) => return Err(rejected("CommitObject", why, &put.request.conditions)),
             other => return Err(unexpected("CommitObject", &other)),
         };
-        put.caller.context().kms_report.set(put.request.metadata.kms());
-        Ok(response(&committed, &digests, encryption))
+        Ok(response(
+            &committed,
+            &digests,
+            encryption,
+            put.request.metadata.kms(),
+        ))
     }
 }
 
@@ -268,7 +272,12 @@ impl Put {
 }
 
 /// The new version as the client sees it, and its time.
-fn response(committed: &Committed, digests: &Digests, encryption: Encryption) -> (StoredObject, UnixMillis) {
+fn response(
+    committed: &Committed,
+    digests: &Digests,
+    encryption: Encryption,
+    kms: Option<KmsEncryption>,
+) -> (StoredObject, UnixMillis) {
     let stored = StoredObject {
         etag: ETag::from_md5(digests.md5),
         version: translate::version(committed.version, committed.is_null, committed.versioning),
@@ -278,6 +287,7 @@ fn response(committed: &Committed, digests: &Digests, encryption: Encryption) ->
             parts: None,
         }),
         encryption,
+        kms,
     };
     (stored, translate::millis(committed.modified))
 }

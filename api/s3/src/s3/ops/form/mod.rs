@@ -24,8 +24,8 @@ use super::multipart::checksum_algorithm;
 use super::{write_checksum, write_etag, write_stored};
 use crate::documents::{self, MAX_OBJECT_TAGS, Permission};
 use crate::port::{
-    AuthType, BucketName, Caller, Client, CompleteUpload, CompletedPart, CreateUpload, Error, Intent,
-    ObjectGateway, ObjectKey, PartNumber, PutObject, RequestInfo, Resource, SecretKey, StoredObject,
+    AuthType, BucketName, Caller, Client, CompleteUpload, CompletedPart, CreateUpload, EarlyKms, Error,
+    Intent, ObjectGateway, ObjectKey, PartNumber, PutObject, RequestInfo, Resource, SecretKey, StoredObject,
     UploadPart, UploadRef, VerifiedBody, WriteConditions,
 };
 use crate::s3::auth::{AuthError, FormSignature, PayloadMode};
@@ -102,7 +102,6 @@ where
     if let Some(tagging) = fields.get("tagging") {
         context.attributes.tags = documents::parse_tags(tagging, MAX_OBJECT_TAGS)?;
     }
-    let kms_report = context.kms_report.clone();
     let mut upload = Upload {
         service: Arc::clone(service),
         info,
@@ -151,7 +150,7 @@ where
     if let Some(checksum) = &stored.checksum {
         write_checksum(&mut reply.headers, checksum);
     }
-    write_kms(&mut reply.headers, kms_report.get().as_ref());
+    write_kms(&mut reply.headers, stored.kms.as_ref());
     echo_customer_key(&headers, &mut reply.headers);
     Ok(reply)
 }
@@ -323,7 +322,12 @@ impl<G: ObjectGateway> Upload<G> {
             size: Some(size),
         };
         let done = gateway
-            .complete_upload(self.view().await?, self.caller.clone(), complete)
+            .complete_upload(
+                self.view().await?,
+                self.caller.clone(),
+                complete,
+                EarlyKms::default(),
+            )
             .await?;
         self.open = None;
         Ok(StoredObject {
@@ -331,6 +335,7 @@ impl<G: ObjectGateway> Upload<G> {
             version: done.version,
             checksum: None,
             encryption: done.encryption,
+            kms: done.kms,
         })
     }
 

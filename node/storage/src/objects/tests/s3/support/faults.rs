@@ -222,8 +222,8 @@ impl ObjectGateway for TestGateway {
         find_version(request: FindObject, version: VersionId) -> Found<Self::Handle>;
         describe_object(resource: Resource) -> ObjectDescription;
         change_object(resource: Resource, change: raft_types::commands::ObjectChange) -> Option<VersionId>;
-        copy_object(request: CopyObject) -> Copied<StoredObject>;
-        copy_part(request: CopyPart) -> Copied<StoredPart>;
+        copy_object(request: CopyObject, early_kms: EarlyKms) -> Copied<StoredObject>;
+        copy_part(request: CopyPart, early_kms: EarlyKms) -> Copied<StoredPart>;
         delete_versions(bucket: BucketName, versions: Vec<DeleteVersion>) -> Vec<Result<DeletedObject, Error>>;
         list_objects(request: ListObjects) -> ListPage;
         list_versions(request: ListVersions) -> VersionPage;
@@ -231,7 +231,7 @@ impl ObjectGateway for TestGateway {
         create_upload(request: CreateUpload) -> CreatedUpload;
         list_parts(request: ListParts) -> PartPage;
         list_uploads(request: ListUploads) -> UploadPage;
-        complete_upload(request: CompleteUpload) -> CompletedObject;
+        complete_upload(request: CompleteUpload, early_kms: EarlyKms) -> CompletedObject;
         abort_upload(request: UploadRef) -> ();
     }
 }
