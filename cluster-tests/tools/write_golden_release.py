@@ -72,7 +72,7 @@ def populate(node: Node, levels: list[ModuleType]) -> dict[str, Any]:
         for level in levels:
             level.write(node)
         expected = node.record_all()
-        node.admin("backup manual.backup")
+        node.admin("backups create manual.backup")
         node.put("/uploads/after-backup", "after the manual backup")
         time.sleep(5)  # Several times backup.log_interval.
     # Certificates expire, and the node re-creates its ballast.

@@ -343,6 +343,12 @@ async fn admin(node: &Node, command: &str) -> String {
 
 async fn assert_admin_output(node: &Node, expected: &Expected) {
     for (command, wanted) in &expected.admin {
+        // The fixtures up to 0.7.0 spell this command as their releases did.
+        let command = if command == "class list" {
+            "classes list"
+        } else {
+            command.as_str()
+        };
         // After a restore, the key states settle only once the keyring has been written again.
         wait::until(command, TIMEOUT, || async move {
             let output = admin(node, &format!("--json {command}")).await;

@@ -258,7 +258,7 @@ async fn restore_after_total_loss_quarantines_unknown_data() {
     let objects = put_all_kinds(&s3, "known", &mut rng).await;
     let backup = cluster.node(0).folder().join("backup");
     let backup = backup.to_str().unwrap();
-    admin_at(cluster.node(2).data_dir(), &["backup", backup]).expect(0);
+    admin_at(cluster.node(2).data_dir(), &["backups", "create", backup]).expect(0);
 
     // The backup knows nothing of what comes now, nor of the epochs in which it lies.
     for node in 0..3 {
@@ -314,7 +314,11 @@ async fn restore_after_total_loss_quarantines_unknown_data() {
     let with_new = backend::attempts(cluster.node(0).backend()).len();
     assert_eq!(with_new, stored.len() + 1);
     s3.delete("/known/new").await.expect(204);
-    admin_at(cluster.node(1).data_dir(), &["backup", backup, "--force"]).expect(0);
+    admin_at(
+        cluster.node(1).data_dir(),
+        &["backups", "create", backup, "--force"],
+    )
+    .expect(0);
     wait::until_often("one deletion", PATIENCE, || async {
         let left = backend::attempts(cluster.node(0).backend());
         if left == stored {
@@ -367,7 +371,7 @@ async fn restore_is_rejected_while_any_member_is_running() {
     let backup = backup.to_str().unwrap();
     cluster
         .node(0)
-        .admin(&["backup", backup])
+        .admin(&["backups", "create", backup])
         .await
         .expect("a backup");
 

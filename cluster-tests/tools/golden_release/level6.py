@@ -86,7 +86,7 @@ def write_classes(node: Node) -> None:
     check_stored(node, "classes", "default", ["cold"])
     check_stored(node, "classes", "coded", SHARD_BACKENDS)
     node.check_get("/classes?list-type=2")
-    node.admin_checks["class list"] = "classes name backends replication_factor erasure usage coded_blobs"
+    node.admin_checks["classes list"] = "classes name backends replication_factor erasure usage coded_blobs"
 
 
 def write_compressed(node: Node) -> None:

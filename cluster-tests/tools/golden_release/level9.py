@@ -30,7 +30,7 @@ def restore(node: Node, config: dict[str, Any]) -> None:
         with node.serving(config | {"users": [*config["users"], user]}):
             node.put("/restored")
             node.put("/restored/key", "from the first incarnation")
-            node.admin(f"backup {directory}/backup")
+            node.admin(f"backups create {directory}/backup")
         shutil.rmtree("data")
         node.configure(config)
         node.run(f"restore --config holdfast.yaml {directory}/backup")

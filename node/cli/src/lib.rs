@@ -96,7 +96,7 @@ pub struct AdminArgs {
     #[command(flatten)]
     options: GlobalOptions,
     #[command(subcommand)]
-    command: tree::AnySpelling,
+    command: tree::AnyForm,
 }
 
 // `holdfast status`, which is short for `holdfast admin status`. No doc comment: clap would show it.
@@ -114,7 +114,7 @@ impl From<StatusArgs> for AdminArgs {
     fn from(arguments: StatusArgs) -> Self {
         Self {
             options: arguments.options,
-            command: tree::AnySpelling::Current(tree::AdminCommand::Status(arguments.detail)),
+            command: tree::AnyForm::Full(tree::AdminCommand::Status(arguments.detail)),
         }
     }
 }

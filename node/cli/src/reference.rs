@@ -37,7 +37,9 @@ a list. A pipe gets every column, with its layout unchanged. `status` uses colou
 
 `holdfast status` is short for `holdfast admin status`.
 
-The spellings of earlier releases keep working: commands without their group, such as `nodes list`, and `class` and `backup`.
+You can leave out the group of most commands: `nodes list` is short for `cluster nodes list`, and `users create` for
+`access users create`. This works for every command of `cluster` and `access`, and for `disks`, `usage`, `rebalance`, `garbage`,
+`object`, `history`, `import`, `migrate`, `export`, `recovery-kit`, `quarantine` and `rebuild`.
 ";
 
 fn page() -> String {

@@ -1,4 +1,4 @@
-//! Names the right command when a user guesses one that does not exist.
+//! Names the right command when a user guesses one that does not exist, or uses a removed spelling.
 
 use std::ffi::OsString;
 
@@ -14,6 +14,8 @@ pub(super) const HINTS: &[(&str, &[&str], &str)] = &[
         &["config", "configure"],
         "use `holdfast admin cluster settings show`, or `holdfast admin cluster settings edit`",
     ),
+    ("admin", &["backup"], "use `holdfast admin backups create`"),
+    ("admin", &["class"], "use `holdfast admin classes`"),
     ("admin", &["repair"], "use `holdfast admin jobs run repair`"),
     ("admin", &["scrub"], "use `holdfast admin jobs run scrub`"),
     (
@@ -92,16 +94,44 @@ pub(super) const HINTS: &[(&str, &[&str], &str)] = &[
     ("nodes", &["add"], "use `holdfast admin cluster nodes invite`"),
 ];
 
-/// If a tip applies to the unknown command in `line`, it replaces clap's list of commands with similar names.
+/// A command, an option that it does not have, and the option to use.
+const OPTION_HINTS: &[(&str, &str, &str)] = &[
+    ("token", "--lifetime", "--ttl"),
+    ("roles", "--bucket", "--buckets"),
+    ("roles", "--action", "--allow"),
+];
+
+/// If a tip applies to the unknown command or option in `line`, it replaces clap's list of similar names.
 pub(super) fn with_tip(mut error: clap::Error, line: &[OsString]) -> clap::Error {
-    if error.kind() == ErrorKind::InvalidSubcommand
-        && let Some(ContextValue::String(guess)) = error.get(ContextKind::InvalidSubcommand)
-        && let Some(tip) = tip(guess, line)
-    {
+    let unknown = |kind| match error.get(kind) {
+        Some(ContextValue::String(name)) => Some(name.as_str()),
+        _ => None,
+    };
+    let tip = match error.kind() {
+        ErrorKind::InvalidSubcommand => {
+            unknown(ContextKind::InvalidSubcommand).and_then(|guess| tip(guess, line))
+        }
+        ErrorKind::UnknownArgument => {
+            unknown(ContextKind::InvalidArg).and_then(|option| option_tip(option, line))
+        }
+        _ => None,
+    };
+    if let Some(tip) = tip {
         error.remove(ContextKind::SuggestedSubcommand);
+        error.remove(ContextKind::SuggestedArg);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     error
+}
+
+fn option_tip(option: &str, line: &[OsString]) -> Option<String> {
+    let (command, _, right) = OPTION_HINTS.iter().find(|(_, wrong, _)| *wrong == option)?;
+    let parser = Arguments::command().ignore_errors(true);
+    let matches = parser.try_get_matches_from(line).ok()?;
+    let mut understood = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
+    understood
+        .any(|(name, _)| name == *command)
+        .then(|| format!("use `{right}`"))
 }
 
 fn tip(guess: &str, line: &[OsString]) -> Option<String> {
@@ -195,6 +225,22 @@ mod tests {
             assert!(message.contains(expected), "{typed}: {message}");
             assert_eq!(message.matches("tip:").count(), 1, "{typed}: {message}");
         }
+    }
+
+    #[test]
+    fn a_removed_spelling_names_the_present_one() {
+        for (typed, expected) in [
+            ("admin backup file", "use `holdfast admin backups create`"),
+            ("admin class list", "use `holdfast admin classes`"),
+            ("admin cluster nodes token --lifetime 1h", "use `--ttl`"),
+            ("admin access roles add r --bucket=b", "use `--buckets`"),
+            ("admin roles set r --action read", "use `--allow`"),
+        ] {
+            let message = message(typed);
+            assert!(message.contains(expected), "{typed}: {message}");
+            assert_eq!(message.matches("tip:").count(), 1, "{typed}: {message}");
+        }
+        assert!(!message("admin status --action read").contains("--allow"));
     }
 
     #[test]

@@ -206,10 +206,6 @@ fn the_manual_uses_the_spellings_of_the_help() {
     let admin = parser.find_subcommand("admin").unwrap();
     for path in manual_pages() {
         let page = fs::read_to_string(&path).unwrap();
-        // Old releases know no other.
-        if page.contains("earlier spelling") {
-            continue;
-        }
         for words in snippets(&page)
             .iter()
             .flat_map(|snippet| shell_commands(&snippet.text))

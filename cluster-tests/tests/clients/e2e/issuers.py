@@ -25,7 +25,7 @@ class LoginProvider:
 
     def role(self, group, buckets=(), admin_role=None, options=()):
         """Adds a role for the members of `group`, under the same name."""
-        rights = [f"--bucket={bucket}" for bucket in buckets]
+        rights = [f"--buckets={bucket}" for bucket in buckets]
         if admin_role:
             rights.append(f"--admin-role={admin_role}")
         self.cluster.admin("roles", "add", group, "--issuer=company", f"--claim=groups={group}", *rights, *options)

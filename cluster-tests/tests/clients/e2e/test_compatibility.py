@@ -37,7 +37,7 @@ def test_session_policy_may_name_kms(cluster, bucket):
 
 
 def test_page_of_another_origin_calls_sts(cluster, issuer, visit):
-    issuer.role("--bucket=demo")
+    issuer.role("--buckets=demo")
     page = visit().page
     page.goto(issuer.url)
     # The header makes the browser send a preflight request.
@@ -51,7 +51,7 @@ def test_page_of_another_origin_calls_sts(cluster, issuer, visit):
 
 @pytest.mark.parametrize(("subject", "result"), [("subject", "Log out"), ("another", "no claim groups")])
 def test_groups_from_user_info(issuer, visit, subject, result):
-    issuer.role("--bucket=demo", claim="groups=staff")
+    issuer.role("--buckets=demo", claim="groups=staff")
     issuer.user_info = {"sub": subject, "groups": ["staff"]}
     ann = visit()
     ann.open(f"sign-on?issuer={issuer.name}")
@@ -63,13 +63,13 @@ def test_groups_from_user_info(issuer, visit, subject, result):
     ("groups", {"_claim_names": {"groups": "src1"}}, "left out the claim groups"),
     ("realm_access.roles", {"realm_access": {"roles": ["staff"]}}, "must be written /realm_access/roles")])
 def test_missing_claim_is_named(issuer, claim, claims, message):
-    issuer.role("--bucket=demo", claim=f"{claim}=staff")
+    issuer.role("--buckets=demo", claim=f"{claim}=staff")
     with pytest.raises(ClientError, match=message):
         issuer.assume(**claims)
 
 
 def test_internal_url(cluster, issuer, visit):
-    issuer.role("--bucket=demo")
+    issuer.role("--buckets=demo")
     internal = issuer.url
     issuer.url = f"http://127.0.0.1:{free_port()}/public"
     cluster.admin("issuers", "set", issuer.name, f"--url={issuer.url}", f"--internal-url={internal}")
@@ -82,13 +82,13 @@ def test_internal_url(cluster, issuer, visit):
 
 
 def test_modulus_with_a_leading_zero(cluster, issuer):
-    issuer.role("--bucket=demo")
+    issuer.role("--buckets=demo")
     issuer.modulus = bytes(1) + issuer.modulus
     assert cluster.outcomes(issuer.assume(), "demo") == {"OK"}
 
 
 def test_rotation_without_a_key_id(cluster, issuer):
-    issuer.role("--bucket=demo")
+    issuer.role("--buckets=demo")
     issuer.assume()
     old = issuer.token()
     issuer.replace_key()

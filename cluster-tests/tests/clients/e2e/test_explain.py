@@ -99,7 +99,7 @@ def test_role_denial_mentions_personal_access(cluster, provider, bucket):
 
 
 def test_person(cluster, issuer, s3, bucket):
-    issuer.role(f"--bucket={bucket}")
+    issuer.role(f"--buckets={bucket}")
     email = f"{unique('ann')}@example.com"
     ann = cluster.s3(issuer.assume(email=email, email_verified=True))
     user = ann.list_buckets()["Owner"]["ID"]
@@ -111,7 +111,7 @@ def test_person(cluster, issuer, s3, bucket):
 
 
 def test_deny_of_every_session_of_a_role(cluster, issuer, s3, bucket):
-    role = issuer.role(f"--bucket={bucket}")
+    role = issuer.role(f"--buckets={bucket}")
     put_statement(s3, bucket, "Deny", "s3:ListBucket", Condition={"StringLike": {"aws:username": "oidc:*"}})
     assert cluster.outcomes(issuer.assume(), bucket) == {"AccessDenied"}
     assert cause(cluster, "--role", role, "ListBucket", bucket) == "policy_deny"

@@ -143,7 +143,7 @@ def test_second_rotation_warns_of_expiry(cluster, user):
 
 
 def test_key_cannot_assume_a_configured_role(cluster, issuer):
-    arn = "arn:aws:iam::000000000000:role/" + issuer.role("--bucket=demo")
+    arn = "arn:aws:iam::000000000000:role/" + issuer.role("--buckets=demo")
     assert error_code(cluster.sts().assume_role, RoleArn=arn) == "AccessDenied"
     cluster.sts().assume_role(RoleArn=f"{arn}-unknown")
 
@@ -159,7 +159,7 @@ def test_role_quota_binds_other_clients(cluster, issuer, s3, anyone):
 
 
 def test_role_cannot_grant_a_declared_bucket(cluster, issuer):
-    issuer.role("--bucket=demo")
+    issuer.role("--buckets=demo")
     session = cluster.s3(issuer.assume())
     user = session.list_buckets()["Owner"]["ID"]
     grant = {"Effect": "Allow", "Principal": {"AWS": user}, "Action": "s3:*", "Resource": "arn:aws:s3:::demo/*"}
@@ -170,7 +170,7 @@ def test_role_cannot_grant_a_declared_bucket(cluster, issuer):
 
 
 def test_object_acl_does_not_outlast_the_role(cluster, issuer, s3):
-    issuer.role("--bucket=demo", claim="groups=staff")
+    issuer.role("--buckets=demo", claim="groups=staff")
     issuer.role("--create-buckets")
     target = {"Bucket": "demo", "Key": "staff-only"}
     s3.put_object(**target)
@@ -180,7 +180,7 @@ def test_object_acl_does_not_outlast_the_role(cluster, issuer, s3):
 
 
 def test_verified_email_names_a_person(ui, cluster, issuer, s3, bucket):
-    role = issuer.role("--bucket=demo", claim="email=ann@example.com")
+    role = issuer.role("--buckets=demo", claim="email=ann@example.com")
     ann = issuer.assume(name="Ann", email="ann@example.com", email_verified=True)
     unverified = issuer.assume(sub="other", name="Bob", email="ann@example.com")
     people = [each for each in cluster.admin("users", "people") if each["roles"] == [role]]
@@ -227,7 +227,7 @@ def test_bucket_search_and_sorting(ui, s3):
 @pytest.mark.parametrize(("value", "warning"), [("*", "accepts every token"), ("a,b", "one value with a comma")])
 def test_role_warnings(cluster, issuer, tmp_path, value, warning):
     role = unique("role")
-    added = cluster.try_admin("roles", "add", role, f"--issuer={issuer.name}", f"--claim=team={value}", "--bucket=demo")
+    added = cluster.try_admin("roles", "add", role, f"--issuer={issuer.name}", f"--claim=team={value}", "--buckets=demo")
     assert added.stderr.count(warning) == 1
     cluster.admin("roles", "set", role, "--claim=team=placeholder")
     file = tmp_path / "settings.yaml"
@@ -243,7 +243,7 @@ def test_new_issuer_url_warns_of_lost_owners(cluster, issuer):
 
 
 def test_scope_variable_is_refused(cluster, issuer, user):
-    for command in [("access-keys", "create", user), ("roles", "set", issuer.role("--bucket=demo"))]:
+    for command in [("access-keys", "create", user), ("roles", "set", issuer.role("--buckets=demo"))]:
         done = cluster.try_admin(*command, "--scope=demo/${aws:username}/")
         assert done.returncode != 0
         assert "taken literally" in done.stderr

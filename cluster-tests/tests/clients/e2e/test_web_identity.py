@@ -28,7 +28,7 @@ def short_token(vault):
 
 
 def add_role(cluster, bucket, *options):
-    cluster.admin("roles", "add", bucket, "--issuer=vault", "--claim=/workload/team=data", f"--bucket={bucket}",
+    cluster.admin("roles", "add", bucket, "--issuer=vault", "--claim=/workload/team=data", f"--buckets={bucket}",
                   *options)
 
 

@@ -264,7 +264,7 @@ async fn bucket_keys_rotate_without_touching_blobs_and_a_later_backup_rebuilds()
     })
     .await;
     let backup = cluster.node(0).folder().join("backup");
-    admin(&cluster, 0, &format!("backup {}", backup.display())).expect(0);
+    admin(&cluster, 0, &format!("backups create {}", backup.display())).expect(0);
     rebuild(&mut cluster, &["--backup", backup.to_str().unwrap()]).await;
     read_all(&cluster.client(0)).await;
 }

@@ -8,7 +8,7 @@ use cluster_tests::{Client, Rng, wait};
 use http::Method;
 use serde_json::{Value, json};
 
-const SET_CODING: &str = "class set STANDARD --erasure 2+1 --erasure-min-size 4KiB";
+const SET_CODING: &str = "classes set STANDARD --erasure 2+1 --erasure-min-size 4KiB";
 /// The middle of such an object is the boundary of its data shards, and of its compressed frames.
 const LENGTH: usize = 512 << 10;
 
@@ -58,7 +58,7 @@ async fn three_machines_go_to_shards_and_back() {
     machines[0].until_status("can survive 1 node failure").await;
 
     machines[0]
-        .admin("class set STANDARD --replication-factor 2 --yes")
+        .admin("classes set STANDARD --replication-factor 2 --yes")
         .expect(0);
     until_stored(&machines[2], 2 * objects.len(), about(8 * LENGTH)).await;
     read_all(&s3, &objects).await;
@@ -82,12 +82,12 @@ fn assert_dry_run(machine: &Machine, before: usize, after: &Range<usize>) {
         declined.code != 0 && declined.words.contains("not confirmed"),
         "{declined:?}"
     );
-    let refusal = machine.admin("class set STANDARD --erasure 3+2");
+    let refusal = machine.admin("classes set STANDARD --erasure 3+2");
     assert!(
         refusal.code != 0 && refusal.words.contains("backends"),
         "{refusal:?}"
     );
-    let classes = machine.admin("class list").expect(0).out;
+    let classes = machine.admin("classes list").expect(0).out;
     assert!(classes.contains("no storage class is defined"), "{classes}");
 }
 

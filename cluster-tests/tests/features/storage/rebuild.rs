@@ -261,7 +261,7 @@ async fn rebuild_adds_backend_and_bucket_newer_than_the_backup() {
     let mut objects = put_through_all(&cluster, "known", &mut rng).await;
     let backup = cluster.node(0).folder().join("backup");
     let backup = backup.to_str().unwrap();
-    admin(&cluster, &["backup", backup]).expect(0);
+    admin(&cluster, &["backups", "create", backup]).expect(0);
 
     cluster.set_stores(&[&cloud, &disk]);
     cluster.reload().await;
@@ -289,7 +289,7 @@ async fn rebuild_adds_backend_and_bucket_newer_than_the_backup() {
     admin(&cluster, &["quarantine", "end", "1", "--yes"]).expect(0);
     admin(&cluster, &["jobs", "held", "--resume", "--yes"]).expect(0);
     // What was overwritten is kept for the sake of the last backup.
-    admin(&cluster, &["backup", &format!("{backup}-2")]).expect(0);
+    admin(&cluster, &["backups", "create", &format!("{backup}-2")]).expect(0);
     cluster.assert_no_orphans().await;
     assert_all_there(&cluster.client(2), &objects).await;
 }
@@ -304,7 +304,7 @@ async fn rebuild_keeps_surplus_replicas_if_factor_is_raised() {
     let objects = put_through_all(&cluster, "kept", &mut rng).await;
     let backup = cluster.node(0).folder().join("backup");
     let backup = backup.to_str().unwrap();
-    admin(&cluster, &["backup", backup]).expect(0);
+    admin(&cluster, &["backups", "create", backup]).expect(0);
 
     let file = cluster.node(0).folder().join("holdfast.yaml");
     let raised = std::fs::read_to_string(&file)

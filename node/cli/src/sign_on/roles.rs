@@ -55,7 +55,7 @@ pub(crate) struct RoleArgs {
     #[arg(long, value_name = "CLAIM=VALUE", value_parser = parse_condition)]
     claim: Option<Vec<Json>>,
     /// Buckets that it may use, separated by commas. `*` means all.
-    #[arg(long, alias = "bucket", value_name = "NAMES", value_delimiter = ',')]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     buckets: Option<Vec<String>>,
     /// Groups whose grants and policies its sessions have, separated by commas.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
@@ -64,7 +64,7 @@ pub(crate) struct RoleArgs {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     create_buckets: Option<bool>,
     /// The only actions that it allows, separated by commas. Defaults to all.
-    #[arg(long, alias = "action", value_name = "ACTIONS", value_delimiter = ',', value_parser = ["read", "write", "delete", "list"])]
+    #[arg(long, value_name = "ACTIONS", value_delimiter = ',', value_parser = ["read", "write", "delete", "list"])]
     allow: Option<Vec<String>>,
     /// Confine it to a bucket, or to the keys that start with a prefix. Can be repeated. The role needs access to the
     /// bucket as well.

@@ -1,7 +1,7 @@
 //! The command tree. clap would take a doc comment on one of these enums as its parent's summary, so they have none.
 
-mod compat;
 mod dispatch;
+mod short_form;
 #[cfg(test)]
 mod tests;
 
@@ -9,8 +9,8 @@ use std::path::PathBuf;
 
 use clap::{Arg, Args, Command, Subcommand};
 
-use self::compat::FormerCommand;
 pub(crate) use self::dispatch::execute;
+use self::short_form::ShortCommand;
 use crate::backends::BackendsCommand;
 use crate::backup::BackupArgs;
 use crate::buckets::BucketsCommand;
@@ -32,11 +32,11 @@ const BUCKETS_FOOTER: &str = "Create and delete buckets with an S3 client. To se
 const BACKUPS_FOOTER: &str = "To restore a backup, run `holdfast restore` on a stopped node.";
 
 #[derive(Subcommand)]
-pub(crate) enum AnySpelling {
+pub(crate) enum AnyForm {
     #[command(flatten)]
-    Current(AdminCommand),
+    Full(AdminCommand),
     #[command(flatten)]
-    Former(FormerCommand),
+    Short(ShortCommand),
 }
 
 #[derive(Subcommand)]
@@ -50,7 +50,7 @@ pub(crate) enum AdminCommand {
     #[command(subcommand, after_help = BACKENDS_FOOTER)]
     Backends(BackendsGroup),
     /// Manage storage classes and erasure coding.
-    #[command(subcommand, alias = "class")]
+    #[command(subcommand)]
     Classes(classes::ClassCommand),
     /// Manage buckets and their history, and inspect objects.
     #[command(subcommand, after_help = BUCKETS_FOOTER)]
@@ -257,8 +257,8 @@ pub(crate) fn list_as_global(option: Arg) -> Arg {
 
 /// Prepares a top-level command for `--help`.
 pub(crate) fn present(command: Command) -> Command {
-    let is_former = FormerCommand::has_subcommand(command.get_name());
-    summarize(command).hide(is_former)
+    let is_short = ShortCommand::has_subcommand(command.get_name());
+    summarize(command).hide(is_short)
 }
 
 /// Lists a command and its subcommands by their first sentence. Their own `--help` has the whole text.

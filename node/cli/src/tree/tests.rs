@@ -30,7 +30,7 @@ fn parse(line: &str) -> Vec<String> {
 }
 
 #[test]
-fn former_spellings_parse_alike() {
+fn short_forms_parse_like_the_full_ones() {
     let moved: [(&str, &[&str]); 6] = [
         (
             "cluster",
@@ -88,8 +88,6 @@ fn former_spellings_parse_alike() {
             assert_eq!(parse(line), parse(&format!("{group} {line}")));
         }
     }
-    assert_eq!(parse("backup f"), parse("backups create f"));
-    assert_eq!(parse("class remove C"), parse("classes remove C"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The check behind every change of redundancy: `class set`, `settings apply`, the console, and abandoning a backend.
+//! The check behind every change of redundancy: `classes set`, `settings apply`, the console, and abandoning a backend.
 
 use std::sync::Arc;
 

@@ -258,7 +258,7 @@ pub(super) fn set_budgets(world: &mut World) -> Option<()> {
 }
 
 pub(super) fn back_up_to_file(world: &mut World) -> Option<()> {
-    world.admin(&format!("backup {}", world.path("new-backup").display()));
+    world.admin(&format!("backups create {}", world.path("new-backup").display()));
     std::fs::rename(world.path("new-backup"), world.path("backup")).unwrap();
     world.backup_file = Some(world.moment());
     Some(())

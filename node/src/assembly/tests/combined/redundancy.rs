@@ -143,7 +143,7 @@ fn a_class_is_in_force_when_its_command_returns() {
     let mut world = World::new(0);
     let bucket = world.any_bucket().unwrap();
     world
-        .admin_beside("report", "class set GLACIER --backends disk2 --yes")
+        .admin_beside("report", "classes set GLACIER --backends disk2 --yes")
         .unwrap();
     world
         .send(
