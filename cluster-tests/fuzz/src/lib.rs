@@ -42,6 +42,7 @@ static SERVICE: LazyLock<S3Service<Gateway>> = LazyLock::new(|| {
         host_id: "fuzz".to_owned(),
         token_key: TokenKey::new(&[1; 32]),
         encryption: ServerSideEncryption::Always,
+        options: Default::default(),
         limits: Limits::default(),
     };
     let gateway = Gateway::default();

@@ -103,6 +103,7 @@ impl Node {
             host_id: "node".to_owned(),
             token_key: TokenKey::new(&[9; 32]),
             encryption: ServerSideEncryption::NotAlways,
+            options: Default::default(),
             limits: Limits::default(),
         };
         let sts = Arc::new(Sts::new(world.gateway.clone(), Arc::default()));

@@ -51,20 +51,14 @@ impl Context<'_> {
                 document_memory: Sizes::of(self.local).documents,
                 ..Limits::default()
             },
-        };
-        let options = S3Options {
-            presigned_v2: self.local.server.presigned_v2,
-            header_v2: self.local.server.header_v2,
+            options: S3Options {
+                presigned_v2: self.local.server.presigned_v2,
+                header_v2: self.local.server.header_v2,
+            },
         };
         let observer = self.backends.usage().clients.counting(observer);
-        S3Service::with_options(
-            data.gateway.clone(),
-            config,
-            options,
-            data.bodies.clone(),
-            observer,
-        )
-        .with_sts(Arc::new(Sts::new(data.gateway.clone(), oidc)))
+        S3Service::new(data.gateway.clone(), config, data.bodies.clone(), observer)
+            .with_sts(Arc::new(Sts::new(data.gateway.clone(), oidc)))
     }
 
     pub(super) fn admin_service(

@@ -25,9 +25,11 @@ pub struct S3Config {
     pub encryption: ServerSideEncryption,
     /// Time and memory limits.
     pub limits: Limits,
+    /// The accepted signature versions.
+    pub options: S3Options,
 }
 
-/// Optional behavior of an [`S3Service`](super::S3Service). Start from the default and set fields.
+/// The signature versions that a front end accepts besides version 4.
 #[derive(Debug, Clone)]
 pub struct S3Options {
     /// Whether URLs presigned with Signature Version 2 are served.

@@ -54,7 +54,6 @@ pub struct S3Service<G> {
 pub(crate) struct Inner<G> {
     pub(crate) gateway: G,
     pub(crate) config: S3Config,
-    pub(crate) options: S3Options,
     pub(crate) auth: AuthConfig,
     pub(crate) bodies: BodyResources,
     pub(crate) documents: DocumentMemory,
@@ -99,21 +98,8 @@ impl<G: ObjectGateway> S3Service<G> {
         bodies: BodyResources,
         observer: Arc<dyn RequestObserver>,
     ) -> Self {
-        Self::with_options(gateway, config, S3Options::default(), bodies, observer)
-    }
-
-    /// Like [`new`](Self::new), with options other than the defaults.
-    #[must_use]
-    pub fn with_options(
-        gateway: G,
-        config: S3Config,
-        options: S3Options,
-        bodies: BodyResources,
-        observer: Arc<dyn RequestObserver>,
-    ) -> Self {
         let inner = Inner {
             gateway,
-            options,
             auth: config.auth(),
             documents: DocumentMemory::new(config.limits.document_memory),
             forms: DocumentMemory::new(FORM_MEMORY),
@@ -285,7 +271,7 @@ impl<G: ObjectGateway> Inner<G> {
                 &target,
                 &query,
                 &self.auth,
-                &self.options,
+                &self.config.options,
                 self.config.domain.as_deref(),
             );
             let auth = auth.map_err(|error| refused(&error, record))?;

@@ -164,7 +164,7 @@ async fn authenticate<G: ObjectGateway>(
     record: &mut RequestRecord,
 ) -> Result<(Caller, RangeInclusive<u64>), S3Error> {
     let field = |name: &str| fields.get(name).map(|value| &**value);
-    let signature = FormSignature::parse(field, &service.auth, service.options.presigned_v2)
+    let signature = FormSignature::parse(field, &service.auth, service.config.options.presigned_v2)
         .map_err(|error| refused(&error, record))?;
     let token = field("x-amz-security-token").filter(|token| !token.is_empty());
     let Some(signature) = signature else {

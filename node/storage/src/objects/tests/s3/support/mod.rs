@@ -57,6 +57,7 @@ pub(crate) fn config() -> S3Config {
         host_id: "node-1".to_owned(),
         token_key: TokenKey::new(&[9; 32]),
         encryption: ServerSideEncryption::NotAlways,
+        options: Default::default(),
         limits: Limits::default(),
     }
 }
@@ -75,8 +76,15 @@ impl House {
         world.encrypted = config.encryption == ServerSideEncryption::Always;
         let gateway = TestGateway::new(world);
         let records = Records::default();
-        let service =
-            S3Service::with_options(gateway.clone(), config, s3, bodies(), Arc::new(records.clone()));
+        let service = S3Service::new(
+            gateway.clone(),
+            S3Config {
+                options: s3,
+                ..config
+            },
+            bodies(),
+            Arc::new(records.clone()),
+        );
         Self {
             service,
             gateway,
