@@ -16,6 +16,7 @@ pub mod body_memory;
 pub mod certificate_watch;
 pub mod enrollment;
 pub mod joining;
+mod old_formats;
 pub mod old_members;
 pub mod peer_client;
 pub mod renewal;

@@ -31,6 +31,7 @@ mod html;
 mod invitations;
 mod login;
 mod objects;
+mod old_formats;
 mod pages;
 mod params;
 mod problem;

@@ -19,6 +19,7 @@ use node_storage::replicas::Backends;
 use raft::Admission;
 use tokio::sync::{Mutex, watch};
 
+use crate::old_formats::v0_6;
 use crate::settings::agreement::{Agreed, Agreement, SettingsError};
 use crate::settings::buckets::{self, BucketsError};
 use crate::settings::validator::unshared;
@@ -224,24 +225,8 @@ fn drift(present: &ClusterSettings, file: &ClusterSettings) -> Result<Vec<Drift>
     };
     let file = partial.as_ref().unwrap_or(file);
     let mut changes = present.changes_to(file)?;
-    changes.retain(|change| !is_implied(&change.key, present, file));
+    changes.retain(|change| !v0_6::is_implied(&change.key, present, file));
     Ok(changes.into_iter().map(as_drift).collect())
-}
-
-/// Whether `key` is a `create_buckets` that one side spells out and the other has by default. Release 0.6.0 wrote it for
-/// each user that the other site of a pair changed.
-fn is_implied(key: &str, present: &ClusterSettings, file: &ClusterSettings) -> bool {
-    let name = key
-        .strip_prefix("users[")
-        .and_then(|rest| rest.strip_suffix("].create_buckets"));
-    let creation = |settings: &ClusterSettings| {
-        let user = settings
-            .users
-            .iter()
-            .find(|user| Some(user.name.as_str()) == name);
-        user.map(|user| user.creation)
-    };
-    name.is_some() && creation(file).is_some_and(|wanted| creation(present) == Some(wanted))
 }
 
 /// Compares each top-level key on its own, for `keys` that are invalid together with the settings.

@@ -13,7 +13,7 @@ use crate::schema::RootKeys;
 use crate::schema::backup::BackupKeys;
 use crate::schema::maintenance::IntegrityKeys;
 use crate::schema::tree::Section;
-use crate::settings::former::FormerSettings;
+use crate::settings::old_formats::v0_7::FormerSettings;
 
 const HISTORY_WINDOW: Duration = Duration::from_hours(24);
 const RESTORE_WINDOW: Duration = Duration::from_hours(24);

@@ -12,7 +12,7 @@ use crate::render::urls;
 use crate::schema::Scope;
 use crate::schema::storage::BackendKeys;
 use crate::schema::tree::{Origin, Section, Value};
-use crate::settings::former::UNSTORED;
+use crate::settings::old_formats::v0_7::UNSTORED;
 use crate::{ClusterSettings, FileSource, Problem, Problems, REDACTED, Secret};
 
 /// The keys that identify an item of a list, in order of preference.

@@ -15,7 +15,7 @@ use raft_types::commands::DeclaredBucket;
 use raft_types::{BackendName, BucketName, Feature};
 
 use crate::render::statement::Statement;
-use crate::settings::former::FormerSettings;
+use crate::settings::old_formats::v0_7::FormerSettings;
 use crate::values::storage::{BackendKind, Sharing};
 use crate::{
     BackendSettings, BucketSettings, EncryptionSettings, GarbageSettings, SessionSettings, UploadSettings,

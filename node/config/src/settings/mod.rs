@@ -2,13 +2,13 @@
 
 pub(crate) mod cluster;
 pub(crate) mod console;
-pub(crate) mod former;
 pub(crate) mod key_scope;
 pub(crate) mod limits;
 pub(crate) mod managed;
 pub(crate) mod master_key;
 pub(crate) mod node;
 pub(crate) mod oidc;
+pub(crate) mod old_formats;
 
 use self::cluster::ClusterSettings;
 use self::node::NodeConfig;

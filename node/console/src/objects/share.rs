@@ -11,7 +11,7 @@ use node_config::parse_duration;
 use node_server::lifecycle::ConsoleClient;
 use raft::View;
 use raft_machine::{Fault, queries};
-use raft_types::{BucketId, BucketName};
+use raft_types::BucketName;
 
 use crate::console::Console;
 use crate::context::ConsoleContext;
@@ -19,6 +19,7 @@ use crate::context::session::{BucketIdentity, link_revoked};
 use crate::done::Done;
 use crate::html::{copyable, url};
 use crate::objects;
+use crate::old_formats::v0_2;
 use crate::params::Params;
 use crate::problem::Problem;
 use crate::reply::Reply;
@@ -86,7 +87,7 @@ async fn check(context: &ConsoleContext<'_>) -> Result<(), Problem> {
     let is_same_bucket = tables.query(move |tables| match (identity(tables, &name)?, claimed) {
         (None, _) => Ok(false),
         (Some(current), Some(claimed)) => Ok(current == claimed),
-        (Some(current), None) => predates_link(current, expires_ms, |id| {
+        (Some(current), None) => v0_2::predates_link(current, expires_ms, |id| {
             Ok(queries::bucket(tables, id)?.is_some())
         }),
     });
@@ -107,46 +108,9 @@ fn identity(tables: &View, name: &BucketName) -> Result<Option<BucketIdentity>, 
     }))
 }
 
-/// Whether a bucket is certainly older than a link of an earlier release, which records only its expiry.
-///
-/// That holds if the bucket is older than the link can be, or if no earlier bucket was deleted, so that its name was
-/// not reused. Bucket ids count up from 1.
-fn predates_link(
-    bucket: BucketIdentity,
-    expires_ms: u64,
-    exists: impl Fn(BucketId) -> Result<bool, Fault>,
-) -> Result<bool, Fault> {
-    if bucket.created_ms < expires_ms.saturating_sub(MAX_LIFETIME.as_millis() as u64) {
-        return Ok(true);
-    }
-    for id in 1..bucket.id {
-        if !exists(BucketId(id))? {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::context::session::Claims;
-
-    #[test]
-    fn an_old_link_never_opens_a_newer_bucket() {
-        const DAY: u64 = 24 * 3600 * 1000;
-        let opens = |created_day: u64, deleted: u64| {
-            let bucket = BucketIdentity {
-                id: 3,
-                created_ms: created_day * DAY,
-            };
-            predates_link(bucket, 20 * DAY, |id| Ok(id.0 != deleted)).unwrap()
-        };
-        assert!(opens(12, 2));
-        assert!(opens(19, 4));
-        assert!(!opens(14, 1));
-        assert!(!opens(19, 2));
-    }
 
     #[test]
     fn the_claims_of_an_old_link_decode() {

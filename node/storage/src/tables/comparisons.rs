@@ -35,7 +35,7 @@ pub struct Comparison {
     pub matched: u64,
     #[prost(btree_map = "uint32, uint64", tag = "7")]
     pub(crate) counts: BTreeMap<u32, u64>,
-    /// The applied index at its start, if both sites of a site pair had level 9 then. 0.5.0 cannot replace such a row.
+    /// The applied index at its start, if both sites of a site pair had level 9 then.
     #[prost(uint64, optional, tag = "8")]
     pub start_index: Option<u64>,
 }

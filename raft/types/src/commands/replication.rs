@@ -117,7 +117,7 @@ record! {
         5 => is_null: bool,
         /// Set by the receiving gateway of a site pair, if it has this version but has lost its content.
         6 => replaces_lost: bool,
-        /// For a lifecycle marker, the origin of the version that it expired. 0.4.0 rejects this field.
+        /// For a lifecycle marker, the origin of the version that it expired. It is stored from level 8.
         7 => expired: Option<Origin>,
     }
 }

@@ -20,6 +20,7 @@ use raft_types::{Feature, Outcome};
 
 use super::failed;
 use crate::base::error::Error;
+use crate::base::old_formats::v0_6;
 use crate::base::service::{AdminService, require};
 use crate::handlers::settings::refused;
 
@@ -173,12 +174,9 @@ impl AdminService {
         // A node that lacks the pending keys reports that itself.
         let pending = self.pending_keys().await.unwrap_or_default();
         let mut current = self.kit_fingerprint(&pending).await?;
-        // Earlier releases recorded the fingerprint of all settings.
         if let Some(row) = queries::settings(&self.metadata.local())? {
             let whole = self.kit_mac(hex::encode(row.fingerprint.0).as_bytes());
-            if recorded.starts_with(&whole[..PART_BYTES]) {
-                current[..PART_BYTES].copy_from_slice(&whole[..PART_BYTES]);
-            }
+            v0_6::accept_kit_fingerprint(&recorded, &whole[..PART_BYTES], &mut current);
         }
         Ok(Some(changed_parts(&recorded, &current)))
     }

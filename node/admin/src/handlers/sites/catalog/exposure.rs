@@ -12,7 +12,7 @@ use super::export::{Item, keys};
 use crate::base::error::Error;
 use crate::base::service::AdminService;
 
-/// Sent among the revoked key ids. No shared id starts with a slash, so release 0.5.0 ignores it.
+/// Sent among the revoked key ids. No shared id starts with a slash, so it revokes none.
 fn notice(key: &AccessKeyRecord) -> String {
     let bytes = [key.id.as_bytes(), &[0][..], &key.secret[..]].concat();
     format!("/exposed/{}", queries::revision_of(bytes))

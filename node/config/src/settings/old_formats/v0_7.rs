@@ -1,4 +1,4 @@
-//! What the settings mean below `Feature::DefaultProtection`.
+//! The settings as releases up to 0.7.0 store them, and what they mean below `Feature::DefaultProtection`.
 //!
 //! Settings are built with the meaning of the newest level: unset keys of history, backups and scrubbing are on, and
 //! every given value is stored. An earlier release reads those keys as off, and leaves the values in [`UNSTORED`] out of
@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use node_common::{ScrubSettings, Shortage};
 
-use super::cluster::ClusterSettings;
 use crate::render::statement::Statement;
 use crate::schema::backup::BackupConfig;
 use crate::schema::tree::{Section, Value};
+use crate::settings::cluster::ClusterSettings;
 
 /// The sections and keys whose `false` earlier releases take for unset.
 pub(crate) const UNSTORED: [[&str; 2]; 2] =
