@@ -144,9 +144,9 @@ $(TEST_PARTS:%=test-%): test-%: slow-deps
 	$(call run-tests,$*)
 
 # Tests upgrade and downgrade in a cluster that mixes this commit with FROM (default: the main branch commit that this
-# checkout is based on). LD_LIBRARY_PATH is set because a 0.1.0 binary cannot locate a prebuilt RocksDB.
+# checkout is based on). OLDER (default: the second last release) founds an unfinalized cluster, and must be refused.
 test-upgrade: test-deps ## Test a cluster that mixes this checkout with an earlier commit (FROM)
-	@$(PREBUILT) sh -c 'LD_LIBRARY_PATH=$$ROCKSDB_LIB_DIR exec deploy/test-upgrade $(FROM)'
+	@$(PREBUILT) deploy/test-upgrade $(FROM)
 
 # Runs the conformance suite and a cluster against MinIO, Garage and moto, and updates the table in docs/reference/backends.md.
 test-backends: slow-deps ## Test against MinIO, Garage and moto, and update the compatibility tables
