@@ -6046,7 +6046,7 @@ pub struct Health {
     pub recovery_kit: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "7")]
     pub disks: ::prost::alloc::vec::Vec<DiskUsage>,
-    /// Of active and draining backends. Empty without a leader, and from releases before 0.5.0.
+    /// Of active and draining backends. Empty without a leader.
     #[prost(message, repeated, tag = "17")]
     pub spaces: ::prost::alloc::vec::Vec<BackendSpace>,
     /// How to free each kind of space that is in use.
