@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use raft_time::Clock;
 use raft_types::MillisUtc;
 
 pub(crate) use comparison::{Agreement, PeerClocks};
 pub(crate) use raft_time::inherited;
-pub use raft_time::{Clock, FakeClock, SystemClock};
 
 /// How far a clock may be off the others before it is not trusted, and how far it may jump against
 /// the monotonic clock before that is reported.
@@ -38,7 +38,7 @@ pub enum ClockVerdict {
 impl ClockVerdict {
     /// Whether this node's clock is near the median, or there are too few clocks to tell.
     #[must_use]
-    pub fn is_trusted(self) -> bool {
+    pub(crate) fn is_trusted(self) -> bool {
         matches!(self, Self::TooFew | Self::Agrees)
     }
 }
@@ -102,6 +102,8 @@ fn to_millis(duration: Duration) -> i128 {
 
 #[cfg(test)]
 mod tests {
+    use raft_time::FakeClock;
+
     use super::*;
 
     #[test]

@@ -95,7 +95,7 @@ impl Fatal {
     ///
     /// A cause that only echoes the failure of another thread blocks until that thread has reported, for 5 s at most:
     /// the operator is to read "No space left on device", not "previous error".
-    pub fn trigger(&self, cause: &FatalCause) {
+    pub(crate) fn trigger(&self, cause: &FatalCause) {
         self.trigger_within(cause, ECHO_WAIT);
     }
 
@@ -117,7 +117,7 @@ impl Fatal {
 
     /// Whether a cause was reported.
     #[must_use]
-    pub fn is_triggered(&self) -> bool {
+    pub(crate) fn is_triggered(&self) -> bool {
         *self.inner.triggered.lock()
     }
 }

@@ -78,7 +78,7 @@ mod storage_suite;
 #[cfg(test)]
 mod testing;
 
-pub use clock::{Clock, ClockVerdict, FakeClock, SystemClock, TOLERANCE};
+pub use clock::{ClockVerdict, TOLERANCE};
 pub use compaction::CompactionLimits;
 pub use copy::{CopyAbout, LogSegment, StateCopy, check_copy};
 pub use copy::{LogComparison, LogFingerprints};

@@ -46,7 +46,7 @@ impl MemoryLimit {
 }
 
 /// Scales a size to the limit of this process.
-pub fn scaled(smallest: usize, full: usize) -> usize {
+pub(crate) fn scaled(smallest: usize, full: usize) -> usize {
     MemoryLimit::of_process().scale(smallest, full)
 }
 

@@ -1,6 +1,6 @@
 //! The interface between the front ends and the node.
 //!
-//! It consists of the trait [`ObjectGateway`], its request and result types, and one exhaustive error enum, [`Error`].
+//! It consists of the trait [`ObjectGateway`], its request and result types, and one error enum, [`Error`].
 //! The types are parsed and bounded, so the node never sees a header, a query string or XML. The node decides
 //! everything that depends on state: who owns an access key, what it may do, and whether a condition holds.
 //!

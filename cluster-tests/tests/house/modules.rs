@@ -1,6 +1,6 @@
 //! No product crate has a cycle between its top-level modules, and `node/admin` keeps its layers.
 //!
-//! Paths are read from the text, which relies on rustfmt's layout. Tests and `compat` are left out.
+//! Paths are read from the text, which relies on rustfmt's layout. Tests are left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -41,7 +41,7 @@ fn root_names(source: &str, parent: &str, depth: usize) -> BTreeSet<String> {
 
 fn is_exempt(path: &Path) -> bool {
     let name = path.file_stem().unwrap().to_str().unwrap();
-    name.ends_with("tests") || ["compat", "lib", "main", "testing"].contains(&name)
+    name.ends_with("tests") || ["lib", "main", "testing"].contains(&name)
 }
 
 fn root_names_below(path: &Path, parent: &str, depth: usize) -> BTreeSet<String> {

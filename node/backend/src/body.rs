@@ -152,7 +152,7 @@ impl Body {
     ///
     /// # Errors
     /// Returns the body unchanged if it must be streamed.
-    pub fn into_memory(mut self) -> Result<Bytes, Self> {
+    pub(crate) fn into_memory(mut self) -> Result<Bytes, Self> {
         if self.taken != 0 {
             return Err(self);
         }
@@ -284,7 +284,7 @@ impl Progress {
     }
 
     /// Whether the backend is waiting for the source. Any delay is then caused by the source, not the backend.
-    pub fn is_starved(&self) -> bool {
+    pub(crate) fn is_starved(&self) -> bool {
         self.0.starved.load(Ordering::Relaxed)
     }
 }

@@ -63,7 +63,7 @@ impl ByteRange {
     }
 
     /// The offset of the first byte.
-    pub fn offset(self) -> u64 {
+    pub(crate) fn offset(self) -> u64 {
         self.offset
     }
 
@@ -73,7 +73,7 @@ impl ByteRange {
     }
 
     /// The range as half-open bounds.
-    pub fn bounds(self) -> Range<u64> {
+    pub(crate) fn bounds(self) -> Range<u64> {
         self.offset..self.offset + self.length.get()
     }
 
@@ -132,7 +132,7 @@ impl ReadBody {
     }
 
     /// Returns the whole body if it is in memory and unread.
-    pub fn as_memory(&self) -> Option<&Bytes> {
+    pub(crate) fn as_memory(&self) -> Option<&Bytes> {
         match &self.source {
             ReadSource::Memory(bytes) => Some(bytes),
             _ => None,

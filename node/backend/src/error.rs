@@ -45,7 +45,7 @@ struct Inner {
     is_unsent: bool,
 }
 
-/// The kind of an error. Deliberately exhaustive, so that every caller must decide how to handle a new kind.
+/// The kind of an error.
 #[derive(Debug, thiserror::Error)]
 pub enum ErrorKind {
     /// The key does not exist.
@@ -259,7 +259,7 @@ impl ErrorKind {
     }
 
     /// Creates a [`NotOurs`](Self::NotOurs) with the message `what`.
-    pub fn not_ours(what: impl Into<Cow<'static, str>>) -> Self {
+    pub(crate) fn not_ours(what: impl Into<Cow<'static, str>>) -> Self {
         Self::NotOurs { what: what.into() }
     }
 

@@ -193,7 +193,7 @@ impl Target {
     ///
     /// # Errors
     /// [`ErrorKind::Invalid`].
-    pub fn check_batch(targets: &[Self], backend: &Arc<BackendName>) -> Result<()> {
+    pub(crate) fn check_batch(targets: &[Self], backend: &Arc<BackendName>) -> Result<()> {
         if targets.len() <= MAX_DELETE_BATCH {
             return Ok(());
         }

@@ -227,7 +227,7 @@ pub fn past(prefix: &str) -> String {
 }
 
 /// The `.holdfast/` folder that a key is in.
-pub fn own_folder(key: &str) -> Option<&str> {
+pub(crate) fn own_folder(key: &str) -> Option<&str> {
     let mut folders = key.match_indices('/').map(|(slash, _)| &key[..=slash]);
     folders.find(|folder| folder.rsplit('/').nth(1) == Some(FOLDER))
 }

@@ -80,7 +80,7 @@ impl Reserve {
     ///
     /// # Errors
     /// The file system reports no size.
-    pub fn measure_open(&self, file: impl AsFd) -> io::Result<Space> {
+    pub(crate) fn measure_open(&self, file: impl AsFd) -> io::Result<Space> {
         self.space(&crate::host::fstatvfs(file)?)
     }
 

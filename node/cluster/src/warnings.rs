@@ -1,4 +1,4 @@
-//! Returns warnings in the response metadata, for calls whose released messages have no field for them.
+//! Returns warnings in the response metadata, for calls whose messages have no field for them.
 
 use std::cell::RefCell;
 

@@ -160,7 +160,7 @@ impl Target {
     }
 
     /// The only bucket of this target that `bucket` may replicate to.
-    pub fn destination_of(&self, bucket: &BucketRecord) -> Option<String> {
+    pub(crate) fn destination_of(&self, bucket: &BucketRecord) -> Option<String> {
         let TargetKind::S3(s3) = &self.kind else {
             return None;
         };

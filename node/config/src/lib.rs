@@ -45,12 +45,6 @@ pub use load::key_limits::access_keys;
 pub use load::revision::{SettingsFile, merge};
 pub use load::three_way::merge_changes;
 pub use load::{Loaded, Loader};
-pub use node_backend::breaker::BreakerSettings;
-pub use node_common::{
-    Billing, BucketOverrides, Budget, BudgetSettings, MaintenanceSettings, ReplicationSettings, Shortage,
-    UsageFlush,
-};
-pub use node_planner::RoutingStrategy;
 pub use places::Places;
 pub use problem::{Problem, Problems, Warning};
 pub use render::differences::SettingChange;

@@ -28,12 +28,10 @@ use futures_util::future::BoxFuture;
 use http::{Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
+use node_common::{Failure, chain};
 use node_config::{ClusterSettings, Config, NodeConfig};
 
 use crate::surface::S3Surface;
-
-pub use node_common::Failure;
-pub use node_common::chain;
 
 /// Puts a node together.
 pub trait Assemble: Send + 'static {

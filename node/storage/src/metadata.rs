@@ -256,7 +256,7 @@ impl Metadata {
     }
 
     /// No read on this node needs data that became unreferenced at or before this index.
-    pub fn horizon(&self) -> u64 {
+    pub(crate) fn horizon(&self) -> u64 {
         self.reads.horizon(self.applied_index())
     }
 
@@ -432,7 +432,7 @@ impl RequestView {
     }
 
     /// Everything up to this index is in the view.
-    pub fn read_index(&self) -> u64 {
+    pub(crate) fn read_index(&self) -> u64 {
         self.tables.applied_index()
     }
 

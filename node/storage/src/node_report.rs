@@ -143,7 +143,7 @@ pub struct Note {
 
 /// The space that a client's write needs.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct SpaceDemand {
+pub(crate) struct SpaceDemand {
     #[prost(uint64, tag = "1")]
     pub bucket: u64,
     /// The full backends that it could use.
@@ -188,7 +188,7 @@ pub(crate) struct Demand {
     pub(crate) is_waiting: bool,
 }
 
-/// Follows the encoded [`NodeReport`], which is released and cannot gain fields.
+/// Follows the encoded [`NodeReport`], whose encoding stays as it is.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct SpaceReport {
     #[prost(message, repeated, tag = "1")]
@@ -328,7 +328,7 @@ impl DiskSpace {
     }
 
     /// Whether an operator should act, given the bytes that the backend holds.
-    pub fn is_low(&self, used: u64) -> bool {
+    pub(crate) fn is_low(&self, used: u64) -> bool {
         self.is_short(0) || self.usable < used.saturating_add(self.usable) / 10
     }
 }
@@ -420,7 +420,7 @@ impl NodeReport {
     }
 
     /// Whether the node has every key and backend that the leader has. Only then may it become a voter.
-    pub fn serves_as_well_as(&self, leader: &Self) -> bool {
+    pub(crate) fn serves_as_well_as(&self, leader: &Self) -> bool {
         let mut needed = leader
             .identified
             .iter()

@@ -188,7 +188,7 @@ impl Store {
 
     /// The directory's random id.
     #[must_use]
-    pub fn disk_id(&self) -> DiskId {
+    pub(crate) fn disk_id(&self) -> DiskId {
         DiskId(sixteen(&self.identity.disk_id))
     }
 

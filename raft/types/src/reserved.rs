@@ -1,4 +1,4 @@
-//! Reserved names in an object's user metadata, for properties that the released records have no field for.
+//! Reserved names in an object's user metadata, for properties that the stored records have no field for.
 //!
 //! They begin with `:`, which no header name contains, so a client cannot send one. They pass through footers and
 //! rebuilds like user metadata. Code that shows, counts, imports or exports user metadata must skip them.

@@ -99,7 +99,7 @@ pub(crate) fn grantee_text(grantee: &Grantee) -> Option<String> {
 ///
 /// # Errors
 /// It is malformed or has too many grants.
-pub fn parse_acl(text: &str) -> Result<Vec<AclGrant>, Invalid> {
+pub(crate) fn parse_acl(text: &str) -> Result<Vec<AclGrant>, Invalid> {
     let entries = xml::parse::<Document>(text, "AccessControlPolicy")?
         .access_control_list
         .grant;
@@ -145,7 +145,7 @@ pub fn canned_acl(name: &str) -> Result<Vec<AclGrant>, Invalid> {
 ///
 /// # Errors
 /// A grantee is invalid, or there are too many.
-pub fn grant_header(value: &str, permission: AclPermission) -> Result<Vec<AclGrant>, Invalid> {
+pub(crate) fn grant_header(value: &str, permission: AclPermission) -> Result<Vec<AclGrant>, Invalid> {
     if value.split(',').count() > MAX_GRANTS / PERMISSIONS.len() {
         return invalid(
             ErrorCode::InvalidArgument,

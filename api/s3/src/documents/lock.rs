@@ -122,7 +122,7 @@ pub fn lock_document(lock: BucketLock) -> String {
 ///
 /// # Errors
 /// It is malformed, or its date has passed.
-pub fn parse_retention(text: &str) -> Result<Option<Retention>, Invalid> {
+pub(crate) fn parse_retention(text: &str) -> Result<Option<Retention>, Invalid> {
     let RetentionXml {
         mode,
         retain_until_date,
@@ -149,7 +149,7 @@ pub(crate) fn retention_of(name: Option<&str>, until: Option<&str>) -> Result<Op
 }
 
 /// The `Retention` document of a version.
-pub fn retention_document(retention: Retention) -> String {
+pub(crate) fn retention_document(retention: Retention) -> String {
     let mode = mode_name(retention.mode).to_owned();
     let until = iso8601(UnixMillis(retention.until.0));
     xml::write(
@@ -165,7 +165,7 @@ pub fn retention_document(retention: Retention) -> String {
 ///
 /// # Errors
 /// It is malformed.
-pub fn parse_legal_hold(text: &str) -> Result<bool, Invalid> {
+pub(crate) fn parse_legal_hold(text: &str) -> Result<bool, Invalid> {
     legal_hold_status(&xml::parse::<LegalHold>(text, "LegalHold")?.status)
 }
 
@@ -178,7 +178,7 @@ pub(crate) fn legal_hold_status(status: &str) -> Result<bool, Invalid> {
 }
 
 /// The `LegalHold` document of a version.
-pub fn legal_hold_document(is_on: bool) -> String {
+pub(crate) fn legal_hold_document(is_on: bool) -> String {
     xml::write(
         "LegalHold",
         &LegalHold {

@@ -31,7 +31,8 @@ use raft_types::records::{AclGrant, BucketDocument, BucketDocumentKind, Metadata
 
 pub use access::{Ownership, PublicAccessBlock};
 pub(crate) use acl::{EMPTY_ACL, bucket_acl_document, grantee_text};
-pub use acl::{acl_document, canned_acl, grant_header, parse_acl};
+pub use acl::{acl_document, canned_acl};
+pub(crate) use acl::{grant_header, parse_acl};
 pub use condition_key::ConditionKey;
 pub use cors::{Cors, CorsFields};
 pub use edit::RuleEdit;
@@ -39,11 +40,9 @@ pub(crate) use encryption::EncryptionRule;
 pub use facts::Facts;
 pub(crate) use lifecycle::TransitionMinimum;
 pub use lifecycle::{DAY_MILLIS, Lifecycle, LifecycleFields, Rule};
-pub use lock::{
-    legal_hold_document, lock_document, mode_name, parse_legal_hold, parse_lock, parse_retention,
-    retention_document,
-};
+pub(crate) use lock::{legal_hold_document, parse_legal_hold, parse_retention, retention_document};
 pub(crate) use lock::{legal_hold_status, retention_of};
+pub use lock::{lock_document, mode_name, parse_lock};
 pub use permission::{Audience, Permission};
 pub use policy::{
     ClientStatements, Effect, MAX_SESSION_POLICY_BYTES, Policy, PolicyChange, ServiceAction, SessionPolicy,

@@ -73,7 +73,7 @@ pub fn event_names(kind: FeedEventKind) -> impl Iterator<Item = EventName> {
 
 /// The S3 name of an event.
 #[must_use]
-pub fn event_name(kind: FeedEventKind) -> EventName {
+pub(crate) fn event_name(kind: FeedEventKind) -> EventName {
     match kind {
         FeedEventKind::Put | FeedEventKind::Promoted => EventName::Put,
         FeedEventKind::Copy | FeedEventKind::CopyOfBytes => EventName::Copy,

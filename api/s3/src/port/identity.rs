@@ -247,7 +247,7 @@ impl RequestId {
 
     /// The id as clients see it, in 16 upper-case hexadecimal digits.
     #[must_use]
-    pub fn digits(self) -> [u8; 16] {
+    pub(crate) fn digits(self) -> [u8; 16] {
         const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
         let mut digits = [b'0'; 16];
         let nibbles = (0..16).rev().map(|place| (self.0 >> (4 * place) & 0xF) as usize);

@@ -70,7 +70,7 @@ impl RequestContext {
     }
 
     /// Replaces the facts of the operation.
-    pub fn set_intent(&mut self, intent: Intent<'_>) {
+    pub(crate) fn set_intent(&mut self, intent: Intent<'_>) {
         let mut facts = OperationFacts::default();
         match intent {
             Intent::Read(version) => {

@@ -44,7 +44,7 @@ pub enum InvalidName {
 
 impl BucketName {
     /// Shortest name, in bytes.
-    pub const MIN_BYTES: usize = 3;
+    pub(crate) const MIN_BYTES: usize = 3;
     /// Longest name, in bytes.
     pub const MAX_BYTES: usize = 63;
 

@@ -106,7 +106,7 @@ impl Fetched {
     }
 
     /// See [`Conflict::halted_at`].
-    pub fn halted_at(&self) -> Option<u64> {
+    pub(crate) fn halted_at(&self) -> Option<u64> {
         self.conflict.as_ref()?.halted_at
     }
 

@@ -23,9 +23,9 @@ pub const CLUSTER_SECRET: &str = "cluster.secret";
 /// The file name of the master key.
 pub const MASTER_KEY: &str = "master.key";
 /// The id of the last replacement whose keys became current.
-pub const SWITCHED: &str = "held/switched";
+pub(crate) const SWITCHED: &str = "held/switched";
 /// The ids of the exposed master keys.
-pub const EXPOSED: &str = "held/exposed";
+pub(crate) const EXPOSED: &str = "held/exposed";
 /// The revoked admin names and secrets.
 pub const REVOKED: &str = "held/revoked";
 /// What HTTP listeners serve until clients trust a new CA. Never in a bundle.

@@ -438,7 +438,7 @@ impl Agreement {
     }
 
     /// What the settings of a revision and the users in `tables` grant together.
-    pub fn granted(
+    pub(crate) fn granted(
         &self,
         tables: &View,
         revision: u64,

@@ -24,7 +24,7 @@ pub fn backup_in_effect(config: &BackupConfig, view: &View) -> BackupConfig {
 
 impl Agreement {
     /// Whether the cluster's level has the feature.
-    pub fn has_default_protection(&self) -> Result<bool, Fault> {
+    pub(crate) fn has_default_protection(&self) -> Result<bool, Fault> {
         queries::has_feature(&self.metadata.local(), Feature::DefaultProtection)
     }
 

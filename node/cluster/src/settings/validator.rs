@@ -112,7 +112,10 @@ pub fn validate_level(new: &ClusterSettings, level: FeatureLevel) -> Result<(), 
 }
 
 /// Refuses a lifecycle prefix without a slash, unless the `present` settings have it already.
-pub fn validate_prefixes(present: &ClusterSettings, new: &ClusterSettings) -> Result<(), InvalidSettings> {
+pub(crate) fn validate_prefixes(
+    present: &ClusterSettings,
+    new: &ClusterSettings,
+) -> Result<(), InvalidSettings> {
     let is_known = |prefix: &str| {
         present
             .automation

@@ -29,7 +29,7 @@ impl FileEdit {
     }
 
     /// The edit of a file with `cluster.settings_file`, in which deleting a key changes nothing.
-    pub fn partial(current: &ClusterSettings, old: &Json, keys: &Json) -> Self {
+    pub(crate) fn partial(current: &ClusterSettings, old: &Json, keys: &Json) -> Self {
         let mut old = old.clone();
         let mut new = old.clone();
         merge(&mut new, keys);
@@ -53,7 +53,7 @@ impl FileEdit {
     }
 
     /// The edit that adds `keys` to a file without cluster keys.
-    pub fn adding(keys: &Json) -> Self {
+    pub(crate) fn adding(keys: &Json) -> Self {
         Self {
             old: json!({}),
             new: keys.clone(),

@@ -1,5 +1,6 @@
 //! Budgets, provider profiles and the feature level that they need.
 
+use node_common::Budget;
 use raft_types::Feature;
 use raft_types::records::{Limit, Resource};
 

@@ -1,5 +1,7 @@
 //! Replication, failure domains and the circuit breaker.
 
+use node_backend::breaker::BreakerSettings;
+use node_common::ReplicationSettings;
 use raft_types::Feature;
 
 use super::*;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use node_common::Shortage;
 use sha2::{Digest, Sha256};
 
 use super::*;

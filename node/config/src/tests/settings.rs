@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use node_common::ReplicationSettings;
+use node_planner::RoutingStrategy;
 use sha2::{Digest, Sha256};
 
 use super::*;

@@ -80,7 +80,7 @@ fn valid_until(chain: &[CertificateDer<'_>]) -> Result<u64, String> {
 ///
 /// # Errors
 /// Which file cannot be used, and why.
-pub fn server_config(config: &TlsConfig) -> Result<ServerConfig, TlsError> {
+pub(crate) fn server_config(config: &TlsConfig) -> Result<ServerConfig, TlsError> {
     let chain = read_chain(TlsFile::Certificate, &served_certificate(&config.cert_file))?;
     with_chain(config, chain)
 }

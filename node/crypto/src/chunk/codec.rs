@@ -17,7 +17,7 @@ const CHUNK_AAD_LEN: usize = HEADER_LEN + 5;
 /// The data key is not the one that the blob was sealed with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the data key does not match the blob's commitment")]
-pub struct WrongKey;
+pub(crate) struct WrongKey;
 
 /// Whether a chunk is the last one of its blob; bound into its nonce and associated data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

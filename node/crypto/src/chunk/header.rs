@@ -4,7 +4,7 @@ use crate::BlobId;
 use crate::chunk::ChunkSize;
 
 /// Length in bytes of a header.
-pub const HEADER_LEN: usize = 32;
+pub(crate) const HEADER_LEN: usize = 32;
 /// First bytes of every blob.
 pub const MAGIC: [u8; 8] = *b"HOLDFST1";
 /// The version that [`Header`] encodes and decodes.
@@ -46,7 +46,7 @@ impl Suite {
     }
 
     /// The suite with this number, if there is one.
-    pub const fn from_number(number: u8) -> Option<Self> {
+    pub(crate) const fn from_number(number: u8) -> Option<Self> {
         match number {
             0 => Some(Self::Clear),
             1 => Some(Self::Aes256Gcm),

@@ -108,14 +108,14 @@ impl Layout {
     }
 
     /// Number of chunks; an empty blob has one, which is empty.
-    pub const fn chunk_count(&self) -> u32 {
+    pub(crate) const fn chunk_count(&self) -> u32 {
         let count = self.plaintext_len.div_ceil(1 << self.chunk.log2);
         // At most 2^30 / 2^12.
         if count == 0 { 1 } else { count as u32 }
     }
 
     /// Index of the last chunk.
-    pub const fn last_chunk(&self) -> u32 {
+    pub(crate) const fn last_chunk(&self) -> u32 {
         self.chunk_count() - 1
     }
 
@@ -209,7 +209,7 @@ impl RangeMap {
     }
 
     /// Last chunk that is read.
-    pub const fn last_chunk(&self) -> u32 {
+    pub(crate) const fn last_chunk(&self) -> u32 {
         self.last_chunk
     }
 

@@ -39,7 +39,7 @@ impl FrameIndex {
     }
 
     /// The length of all frames, which is the blob's plaintext length.
-    pub fn compressed_len(&self) -> u64 {
+    pub(crate) fn compressed_len(&self) -> u64 {
         self.offset(self.lengths.len())
     }
 

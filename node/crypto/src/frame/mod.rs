@@ -12,6 +12,6 @@ pub use encoder::{EncodeError, Encoder, Sealed};
 pub use verifier::{Verified, Verifier, VerifyError};
 
 pub use crate::chunk::{
-    ChunkSize, Commitment, EncryptionDescriptor, HEADER_LEN, Header, HeaderError, Layout, LayoutError, MAGIC,
-    MAX_PLAINTEXT_LEN, Opener, Protection, RangeMap, Sealer, Suite, TAG_LEN, WrongKey,
+    ChunkSize, Commitment, EncryptionDescriptor, Header, HeaderError, Layout, LayoutError, MAGIC,
+    MAX_PLAINTEXT_LEN, Opener, Protection, RangeMap, Sealer, Suite, TAG_LEN,
 };

@@ -52,7 +52,7 @@ pub(super) fn invalid(why: &str) -> OidcError {
 }
 
 /// The unverified `iss` claim, for choosing among the configured issuers.
-pub fn claimed_issuer(token: &str) -> Result<String, OidcError> {
+pub(crate) fn claimed_issuer(token: &str) -> Result<String, OidcError> {
     let token = Token::parse(token)?;
     let claims = jsonwebtoken::dangerous::insecure_decode_claims::<Value>(token.text).unwrap_or_default();
     let issuer = claims["iss"].as_str().map(str::to_owned);

@@ -26,7 +26,7 @@ use node_config::IssuerSettings;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-pub use self::jwt::claimed_issuer;
+pub(crate) use self::jwt::claimed_issuer;
 pub use self::login::Login;
 use self::provider::Provider;
 

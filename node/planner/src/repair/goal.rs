@@ -66,7 +66,7 @@ impl<'a> Goal<'a> {
     }
 
     /// The coding that the class sets for a blob of `size` stored bytes.
-    pub fn coding_for(self, size: u64) -> Option<Coding> {
+    pub(crate) fn coding_for(self, size: u64) -> Option<Coding> {
         let erasure = self.erasure.filter(|erasure| size >= erasure.min_size)?;
         Some(erasure.coding)
     }

@@ -88,7 +88,7 @@ pub fn plan_page(
 ///
 /// # Errors
 /// The state could not be read.
-pub fn plan_page_by_bucket(
+pub(crate) fn plan_page_by_bucket(
     tables: &impl ReadTables,
     policy: &Policies,
     lane: Lane,

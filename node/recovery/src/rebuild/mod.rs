@@ -57,7 +57,7 @@ use raft_types::commands::BeginRebuild;
 use raft_types::named_key::KeyName;
 use raft_types::records::{RebuildRecord, SettingsRecord, TransferRecord};
 use raft_types::{BackendName, BlobId, BucketName, MillisUtc, PrincipalName};
-pub use remains::Remains;
+pub(crate) use remains::Remains;
 use scan::Scan;
 pub use source::Source;
 
@@ -70,7 +70,7 @@ pub(crate) const OUTDATED_LIMITS: &str = "the quotas, budgets and prices are tho
 pub type LoadMaster<'a> = &'a dyn Fn(&KeyringContents) -> Result<Vec<MasterKey>, ProviderError>;
 
 /// Returns the largest replication factor and the policy of stored settings.
-pub type OpenSettings<'a> = &'a dyn Fn(&SettingsRecord) -> Result<(u32, StoragePolicy), RebuildError>;
+pub(crate) type OpenSettings<'a> = &'a dyn Fn(&SettingsRecord) -> Result<(u32, StoragePolicy), RebuildError>;
 
 /// Changes the finished draft before it is committed.
 pub type Amend<'a> = &'a dyn Fn(&mut Draft) -> Result<(), RebuildError>;

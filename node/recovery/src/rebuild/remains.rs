@@ -15,7 +15,7 @@ use super::{LoadMaster, RebuildError, Source};
 
 /// Backends of one cluster.
 #[derive(Debug)]
-pub struct Remains {
+pub(crate) struct Remains {
     /// The cluster that they belong to.
     pub cluster: ClusterId,
     /// The newest incarnation that has used any of the backends.
@@ -32,7 +32,7 @@ impl Remains {
     ///
     /// # Errors
     /// The backends belong to different clusters, or the master key belongs to another cluster.
-    pub async fn read(
+    pub(crate) async fn read(
         sources: Vec<Source>,
         keyring_of: Option<u32>,
         master: LoadMaster<'_>,

@@ -37,7 +37,7 @@ impl Default for Health {
 
 impl Health {
     /// Delegates readiness checks to the assembled node from now on.
-    pub fn assembled(&self, lifecycle: Arc<dyn Lifecycle>) {
+    pub(crate) fn assembled(&self, lifecycle: Arc<dyn Lifecycle>) {
         // Only the first one counts; a process assembles once.
         let _ = self.0.lifecycle.set(lifecycle);
         let mut state = self.0.state.write();
@@ -51,7 +51,7 @@ impl Health {
     }
 
     /// Marks the process as shutting down.
-    pub fn stopping(&self) {
+    pub(crate) fn stopping(&self) {
         *self.0.state.write() = HealthState::Stopping;
     }
 

@@ -87,7 +87,7 @@ impl ListenerKind {
 impl Routes {
     /// The non-S3 routes of the S3 listener.
     #[must_use]
-    pub fn of_s3_listener(config: &Config, health: Health, metrics: &Metrics) -> Self {
+    pub(crate) fn of_s3_listener(config: &Config, health: Health, metrics: &Metrics) -> Self {
         let domain = config.cluster.domain.as_ref().map(|domain| format!(".{domain}"));
         Self::new(
             config,
@@ -101,7 +101,7 @@ impl Routes {
 
     /// The routes of the metrics listener.
     #[must_use]
-    pub fn of_metrics_listener(config: &Config, health: Health, metrics: &Metrics) -> Self {
+    pub(crate) fn of_metrics_listener(config: &Config, health: Health, metrics: &Metrics) -> Self {
         Self::new(config, health, metrics, ListenerKind::Own, RootAnswer::S3, None)
     }
 
@@ -472,7 +472,7 @@ fn answer(status: StatusCode, content: HeaderValue, body: Bytes) -> Response<Ful
 
 /// A placeholder for listeners that do not serve S3.
 #[derive(Clone, Copy, Debug)]
-pub struct NoSurface;
+pub(crate) struct NoSurface;
 
 impl Service<Request<Incoming>> for NoSurface {
     type Response = Response<Full<Bytes>>;

@@ -135,7 +135,7 @@ impl<S: S3Surface> Server<S> {
     }
 
     /// Prepares for shutdown: keeps serving, but closes each connection after its next response.
-    pub fn leave(&self) {
+    pub(crate) fn leave(&self) {
         self.shared.phases.advance(Phase::Stopping);
     }
 

@@ -14,7 +14,7 @@
 //! the protocol and cluster membership. Every handshake requires a certificate from the cluster CA with the role that
 //! the port accepts (its `CertPolicy`). TLS sessions are never resumed.
 //!
-//! [`PeerTls`] holds the certificates, [`Dialer`] opens streams and [`ProvenListener`] accepts them.
+//! `PeerTls` holds the certificates, [`Dialer`] opens streams and [`ProvenListener`] accepts them.
 
 mod accepted;
 mod admin;
@@ -34,6 +34,3 @@ pub use cert_policy::{AdminPortPolicy, CertPolicy, PeerCall, PeerCertPolicy, Pee
 pub use dial::{Dialer, dial_as_admin, is_listening};
 pub use expiry_watch::ExpiryWatch;
 pub use listener::{INVITED, ListenerLimits, PeerListener, ProvenListener};
-pub use node_config::tls::credentials::{Credentials, PeerFiles, PeerTls};
-pub use node_config::tls::expiry::Expiry;
-pub use node_config::tls::identity::{AdminName, Identity, IdentityError};

@@ -67,7 +67,7 @@ impl Lines {
                 // There is nowhere to report that the log cannot be written.
                 let _ = sink.write_all(&bytes);
                 if dropped > 0 {
-                    ::metrics::counter!(super::names::LOG_LINES_DROPPED).increment(dropped);
+                    ::metrics::counter!(node_common::names::LOG_LINES_DROPPED).increment(dropped);
                     let _ = sink.write_all(lost(dropped).as_bytes());
                 }
                 let _ = sink.flush();

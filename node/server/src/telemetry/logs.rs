@@ -127,7 +127,7 @@ impl Logs {
     }
 
     /// Changes the level.
-    pub fn set_level(&self, level: LogLevel) {
+    pub(crate) fn set_level(&self, level: LogLevel) {
         set_log_level(level);
     }
 }

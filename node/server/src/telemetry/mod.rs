@@ -28,7 +28,6 @@ pub(crate) use current::{for_request, step_of_request};
 pub use logs::{LogError, Logs, log_level, set_log_level};
 pub(crate) use metrics::UPKEEP;
 pub use metrics::{Metrics, MetricsError, rendered_metrics};
-pub use node_common::names;
 pub use panics::{has_panicked, report_panics};
 pub use recent::recent_lines;
 pub use requests::RequestLog;

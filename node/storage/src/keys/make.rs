@@ -291,7 +291,7 @@ impl BucketKeys {
     ///
     /// # Errors
     /// Creating the key failed. Never falls back to plaintext or to the key that was to be replaced.
-    pub async fn encryption(
+    pub(crate) async fn encryption(
         self: &Arc<Self>,
         bucket: BucketId,
         record: &BucketRecord,

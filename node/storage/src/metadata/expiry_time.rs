@@ -18,7 +18,7 @@ impl ExpiryTime {
     }
 
     /// The age of a stored time, or 0 if this clock has not reached it.
-    pub fn millis_since(self, time: MillisUtc) -> u64 {
+    pub(crate) fn millis_since(self, time: MillisUtc) -> u64 {
         self.0.0.saturating_sub(time.0)
     }
 

@@ -34,7 +34,7 @@ impl Reads {
 
     /// Everything that died up to this index is no longer needed by any read: the smaller of
     /// `applied` and the index of the oldest running read.
-    pub fn horizon(&self, applied: u64) -> u64 {
+    pub(crate) fn horizon(&self, applied: u64) -> u64 {
         let oldest = self.0.running.lock().first_key_value().map(|(index, _)| *index);
         oldest.map_or(applied, |oldest| oldest.min(applied))
     }

@@ -52,7 +52,7 @@ pub use read::offline::OfflineReader;
 pub(crate) use read::pieces::PieceRead;
 pub use read::reader::BlobReader;
 pub(crate) use read::reader::{ClaimSignal, PieceStream, ReadError, SuspectReport};
-pub use read::shards::{ShardCursor, ShardFile, ShardReadError, ShardStream, shard_layout};
+pub use read::shards::{ShardCursor, ShardFile, shard_layout};
 pub use read::verify::{Depth, Verification};
 pub use write::commit::commit;
 pub(crate) use write::destination::{BeginError, UnsentAttempt, VerifiedReplica};

@@ -26,7 +26,8 @@ use raft_types::pair::{SITE_USER, SiteAddress};
 use raft_types::records::BucketRecord;
 use tokio::sync::OnceCell;
 
-pub use self::sink::{Message, Sink};
+pub use self::sink::Message;
+pub(crate) use self::sink::Sink;
 use crate::replicas::{Backends, StoragePolicy};
 
 type Store = Arc<dyn PlainStore>;
@@ -74,7 +75,7 @@ impl Targets {
     }
 
     /// Checks the grant, so call it for every batch.
-    pub fn sink(&self, name: &str, bucket: &BucketRecord) -> Option<Arc<Sink>> {
+    pub(crate) fn sink(&self, name: &str, bucket: &BucketRecord) -> Option<Arc<Sink>> {
         let mut cache = self.cache();
         let Cache { policy, sinks, .. } = &mut *cache;
         let target = policy

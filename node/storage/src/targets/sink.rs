@@ -51,7 +51,7 @@ impl Message {
     }
 }
 
-pub struct Sink {
+pub(crate) struct Sink {
     kind: TargetKind,
     timeout: Duration,
     connection: Mutex<Arc<OnceCell<Connection>>>,
@@ -82,7 +82,7 @@ impl Sink {
     }
 
     /// Succeeds once the server has acknowledged every message. After an error, each message tells whether it was.
-    pub async fn publish(&self, messages: &[Message]) -> Result<(), String> {
+    pub(crate) async fn publish(&self, messages: &[Message]) -> Result<(), String> {
         if messages.is_empty() {
             return Ok(());
         }

@@ -290,12 +290,12 @@ impl Account {
     }
 
     /// What is left of all budgets.
-    pub fn left(&self) -> BudgetLeft {
+    pub(crate) fn left(&self) -> BudgetLeft {
         self.left_of(|_| true, Counts::default())
     }
 
     /// What a request would leave of the budgets that it draws on. Cheap enough for every read.
-    pub fn left_after(&self, cost: Counts) -> BudgetLeft {
+    pub(crate) fn left_after(&self, cost: Counts) -> BudgetLeft {
         self.left_of(|limit| limit.used(&cost) > 0, cost)
     }
 
@@ -415,7 +415,7 @@ impl Account {
             || matches!(self.this_month(), Ok(Some(usage)) if spent(&settings, of_share, &usage.housekeeping, &cost).is_none())
     }
 
-    /// The usage of the current month; see [`seen`](Self::seen).
+    /// The usage of the current month; see `seen`.
     pub fn this_month(&self) -> Result<Option<UsageRecord>, Fault> {
         let month = self.settings().billing.month_at(self.now_ms());
         Ok(self.seen(month)?.map(|(_, usage)| usage))

@@ -11,7 +11,7 @@ const LAST_QUARTER: f64 = 0.25;
 pub(super) const LEAD_MS: u64 = 86_400_000;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct BudgetLeft {
+pub(crate) struct BudgetLeft {
     /// The unspent part of the fullest budget, from 0 to 1.
     pub fraction: f64,
     /// Whether a greater part of that budget is gone than of the month.
@@ -42,7 +42,7 @@ impl BudgetLeft {
         }
     }
 
-    pub fn is_in_last_quarter(&self) -> bool {
+    pub(crate) fn is_in_last_quarter(&self) -> bool {
         self.fraction <= LAST_QUARTER
     }
 }

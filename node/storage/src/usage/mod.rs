@@ -23,7 +23,7 @@ use raft_types::{BackendName, Feature, Outcome};
 
 pub use account::Account;
 pub use clients::ClientUsage;
-pub use left::BudgetLeft;
+pub(crate) use left::BudgetLeft;
 
 use crate::metadata::Metadata;
 

@@ -113,7 +113,7 @@ impl<'a, T: ReadTables> Walk<'a, T> {
     }
 
     /// Continues after all keys with a prefix.
-    pub fn skip_prefix(&mut self, prefix: &[u8]) -> Result<(), Fault> {
+    pub(crate) fn skip_prefix(&mut self, prefix: &[u8]) -> Result<(), Fault> {
         self.seek(prefix, |range| range.upper)
     }
 

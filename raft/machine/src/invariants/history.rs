@@ -1,4 +1,4 @@
-//! The tables of bucket history, which the released [`World`] cannot hold.
+//! The tables of bucket history, which are not part of [`World`].
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

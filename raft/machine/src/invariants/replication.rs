@@ -1,4 +1,4 @@
-//! The tables of bucket replication, which the released [`World`] cannot hold.
+//! The tables of bucket replication, which are not part of [`World`].
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -76,7 +76,11 @@ pub fn epochs(tables: &impl ReadTables) -> Result<Vec<(EpochId, EpochRecord)>, F
 /// Epochs are numbered as they are opened, and a session opens its own between its beginning and its seal: so
 /// only those are looked at, up to the first that is its own. Of very many that are not, [`ROWS_SCANNED`] are;
 /// then the answer is that there may be one.
-pub fn has_epochs(tables: &impl ReadTables, id: SessionId, session: &SessionRecord) -> Result<bool, Fault> {
+pub(crate) fn has_epochs(
+    tables: &impl ReadTables,
+    id: SessionId,
+    session: &SessionRecord,
+) -> Result<bool, Fault> {
     // A fenced session's row is deleted with its last epoch. An epoch count in that row would avoid this
     // search, but rows are decoded strictly, so a new field needs a feature level and a value for existing
     // sessions. Epoch ids follow opening order (I19), so a binary search finds the first candidate in about

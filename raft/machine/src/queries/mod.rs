@@ -50,7 +50,8 @@ pub use edits::{if_unchanged, replaced_revision, revision_of};
 pub use encryption::{
     bucket_keys, is_under_named_key, key_rows, key_version, keyring, master_keys, unused_keys, wrapped_blobs,
 };
-pub use epochs::{EpochState, epoch, epoch_state, epochs, has_epochs, quarantined_lives, sweep_targets};
+pub(crate) use epochs::has_epochs;
+pub use epochs::{EpochState, epoch, epoch_state, epochs, quarantined_lives, sweep_targets};
 pub(crate) use epochs::{epochs_opened_until, whole_life_epochs};
 pub use expiry_clock::{expiry_clock, pruning_time};
 pub use listing::{ListEntry, ListPage, ListQuery, ListStart, common_prefix, list_objects, list_objects_at};
@@ -60,7 +61,8 @@ pub use objects::{Lookup, current, lookup};
 pub use queues::{garbage, job, release, release_row, work, work_row};
 pub use rebuild::{findings, rebuild, rebuild_pending};
 pub use reservations::{Occupancy, Room, occupancy, reservation};
-pub use sessions::{session, sessions, stored_outcome};
+pub(crate) use sessions::stored_outcome;
+pub use sessions::{session, sessions};
 pub use transfers::{
     KeyWriter, external_on, external_version, has_live_transfers, key_writer, origin, origins_after, skipped,
     skipped_in_any_run, transfer, transfers, transfers_of,

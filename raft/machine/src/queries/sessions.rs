@@ -23,7 +23,7 @@ pub fn sessions(tables: &impl ReadTables) -> Result<Vec<(SessionId, SessionRecor
 }
 
 /// The stored outcome of a number that is not settled.
-pub fn stored_outcome(
+pub(crate) fn stored_outcome(
     tables: &impl ReadTables,
     session: SessionId,
     seq: u64,

@@ -20,7 +20,7 @@ pub enum Raw {
 
 impl Raw {
     /// The value of a varint field.
-    pub fn varint(self) -> Result<u64, Problem> {
+    pub(crate) fn varint(self) -> Result<u64, Problem> {
         match self {
             Raw::Varint(value) => Ok(value),
             _ => Err(Problem::Mismatch),

@@ -36,7 +36,7 @@ impl<'a> KeyReader<'a> {
     }
 
     /// The next byte.
-    pub fn byte(&mut self) -> Result<u8, KeyError> {
+    pub(crate) fn byte(&mut self) -> Result<u8, KeyError> {
         self.array::<1>().map(|[byte]| byte)
     }
 
@@ -53,7 +53,7 @@ impl<'a> KeyReader<'a> {
     }
 
     /// The bytes of an escaped component.
-    pub fn escaped(&mut self) -> Result<Vec<u8>, KeyError> {
+    pub(crate) fn escaped(&mut self) -> Result<Vec<u8>, KeyError> {
         let mut bytes = Vec::with_capacity(self.rest.len());
         loop {
             let zero = self

@@ -50,7 +50,7 @@ impl ChunkSigner {
 
     /// Verifies the next chunk's signature, given the chunk's SHA-256. Advances the chain on success.
     #[must_use]
-    pub fn verify_chunk(&mut self, sha256: &[u8; 32], signature: &[u8; 32]) -> bool {
+    pub(crate) fn verify_chunk(&mut self, sha256: &[u8; 32], signature: &[u8; 32]) -> bool {
         let hash = hex_of(sha256);
         let genuine = self.verifies(
             &[
@@ -72,7 +72,7 @@ impl ChunkSigner {
 
     /// Whether `signature` is that of the trailer, whose canonical lines have this SHA-256.
     #[must_use]
-    pub fn verify_trailer(&mut self, sha256: &[u8; 32], signature: &[u8; 32]) -> bool {
+    pub(crate) fn verify_trailer(&mut self, sha256: &[u8; 32], signature: &[u8; 32]) -> bool {
         let hash = hex_of(sha256);
         self.verifies(
             &[

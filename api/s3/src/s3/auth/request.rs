@@ -37,7 +37,7 @@ pub(super) const ALLOWED_SKEW: i64 = 15 * 60;
 #[derive(Debug)]
 pub struct AuthRequest<'r>(Scheme<'r>);
 
-/// How a request is authenticated. Exhaustive, so that callers handle every case.
+/// How a request is authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AuthScheme {
     /// A signature in the Authorization header.

@@ -175,7 +175,7 @@ where
     ///
     /// # Errors
     /// As for that method. Later calls return the same error.
-    pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, BodyError>> {
+    pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, BodyError>> {
         match self.state {
             State::Ended(_) => return Poll::Ready(Ok(None)),
             State::Failed(error) => return Poll::Ready(Err(error)),

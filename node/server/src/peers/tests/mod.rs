@@ -13,6 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_tests_kit::wait::soon;
+use node_config::tls::credentials::{PeerFiles, PeerTls};
+use node_config::tls::identity::{Identity, IdentityError};
 use raft::{Dial, PeerStream};
 use raft_types::NodeName;
 use rcgen::string::Ia5String;

@@ -7,7 +7,7 @@ use raft_types::{BucketId, Feature};
 use super::error::NamedKeyError;
 
 /// Accepts a name, `alias/NAME`, and the ARNs of AWS and MinIO. No id means the default key.
-pub fn parse_key_id(id: Option<&str>) -> Result<KeyName, NamedKeyError> {
+pub(crate) fn parse_key_id(id: Option<&str>) -> Result<KeyName, NamedKeyError> {
     let id = id.filter(|id| !id.is_empty()).unwrap_or(DEFAULT_KEY);
     let fields: Vec<_> = id.splitn(6, ':').collect();
     let resource = match fields[..] {

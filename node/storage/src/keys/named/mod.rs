@@ -11,6 +11,7 @@ mod tests;
 mod transit;
 mod usage;
 
-pub use access::{authorize, parse_key_id};
+pub use access::authorize;
+pub(crate) use access::parse_key_id;
 pub use error::NamedKeyError;
 pub use usage::{KeyUsage, remaining_copies, usage};

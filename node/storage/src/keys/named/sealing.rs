@@ -16,7 +16,7 @@ use crate::keys::{BucketKeys, KeysError, WrappedBucketKey, named_entries};
 
 impl BucketKeys {
     /// Fails if this node lacks the key's share.
-    pub fn check_share(&self, name: &KeyName, record: &NamedKeyRecord) -> Result<(), NamedKeyError> {
+    pub(crate) fn check_share(&self, name: &KeyName, record: &NamedKeyRecord) -> Result<(), NamedKeyError> {
         if !record.transit_key.is_empty() && !self.current().shares.contains_key(&record.base) {
             return Err(NamedKeyError::Unavailable(name.clone()));
         }
@@ -38,7 +38,7 @@ impl BucketKeys {
     }
 
     /// Like [`encryption`](Self::encryption), under a named key. Ignores grants and the disabled state.
-    pub async fn named_encryption(
+    pub(crate) async fn named_encryption(
         self: &Arc<Self>,
         bucket: BucketId,
         name: &KeyName,

@@ -17,7 +17,11 @@ const REPORTED_USERS: usize = 250;
 
 impl Gateway {
     /// The report that this side of a bucket sends to the other.
-    pub fn replication_report(&self, tables: &impl ReadTables, bucket: BucketId) -> Result<Report, Error> {
+    pub(crate) fn replication_report(
+        &self,
+        tables: &impl ReadTables,
+        bucket: BucketId,
+    ) -> Result<Report, Error> {
         let site = replication::site(tables, bucket).map_err(state_fault)?;
         let mut sample =
             replication::pending(tables, bucket, None, REPORTED_VERSIONS).map_err(state_fault)?;

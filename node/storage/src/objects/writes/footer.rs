@@ -183,7 +183,7 @@ pub(crate) fn http_headers(headers: SystemHeaders) -> impl Iterator<Item = (Stri
     ])
 }
 
-pub fn headers_of_footer(entries: &Entries) -> SystemHeaders {
+pub(crate) fn headers_of_footer(entries: &Entries) -> SystemHeaders {
     let mut attributes: ObjectAttributes = decode(entries, ATTRIBUTES).unwrap_or_default();
     attributes.customer_key = find(entries, CUSTOMER_KEY)
         .and_then(|text| CustomerKeyCheck::decode(hex::decode(text).ok()?.into()).ok());
@@ -198,7 +198,7 @@ pub fn headers_of_footer(entries: &Entries) -> SystemHeaders {
     }
 }
 
-pub fn versioning_of_footer(entries: &Entries) -> Versioning {
+pub(crate) fn versioning_of_footer(entries: &Entries) -> Versioning {
     let mut states = [Versioning::Enabled, Versioning::Suspended].into_iter();
     states
         .find(|state| versioning_name(*state) == find(entries, VERSIONING))

@@ -30,7 +30,8 @@ use self::object::Stamp;
 pub use self::offline::is_blocked;
 use self::offline::read_stamp;
 pub use self::rows::{Conflict, ConflictState, DiscardedHistory, Evidence};
-pub use self::wait::{DeletionWait, HELD_AFTER_START};
+pub use self::wait::DeletionWait;
+pub(crate) use self::wait::HELD_AFTER_START;
 use crate::metadata::Metadata;
 
 type IdentityGuard = Arc<Guard<Breaker<Arc<dyn Backend>>>>;

@@ -16,7 +16,7 @@ use crate::metadata::Metadata;
 use crate::replicas::{Backends, StoragePolicy};
 
 /// The reason that jobs give for the work that waits.
-pub const HELD_AFTER_START: &str = "deletions wait after a cold start; see `holdfast admin jobs held`";
+pub(crate) const HELD_AFTER_START: &str = "deletions wait after a cold start; see `holdfast admin jobs held`";
 
 /// The backends at which deletions wait.
 #[derive(Clone, PartialEq, Eq, Message)]

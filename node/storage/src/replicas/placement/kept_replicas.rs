@@ -25,7 +25,7 @@ pub struct ReplicaCount {
 
 impl ReplicaCount {
     #[must_use]
-    pub fn plus(self, other: Self) -> Self {
+    pub(crate) fn plus(self, other: Self) -> Self {
         Self {
             replicas: self.replicas.saturating_add(other.replicas),
             bytes: self.bytes.saturating_add(other.bytes),
@@ -82,7 +82,7 @@ impl KeptReplicas {
     }
 
     /// The bytes to deduct from a backend's quota. Until an epoch's last sweep, its reservation covers its replicas.
-    pub fn charged_bytes(tables: &impl ReadTables, backend: BackendId) -> Result<u64, Fault> {
+    pub(crate) fn charged_bytes(tables: &impl ReadTables, backend: BackendId) -> Result<u64, Fault> {
         let kept = Self::read(tables, backend)?;
         let released = kept.entries.iter().filter(|entry| entry.is_last);
         let charged = released.fold(kept.earlier, |sum, entry| sum.plus(entry.count));

@@ -82,7 +82,7 @@ impl Backends {
     }
 
     /// See [`Account::left_after`]. An unattached backend counts as unlimited.
-    pub fn budget_left(&self, id: BackendId, cost: Counts) -> BudgetLeft {
+    pub(crate) fn budget_left(&self, id: BackendId, cost: Counts) -> BudgetLeft {
         self.account(id)
             .map_or(BudgetLeft::UNLIMITED, |account| account.left_after(cost))
     }
@@ -93,12 +93,12 @@ impl Backends {
     }
 
     /// Whether an automatic retry leaves the last quarter of the budgets that it draws on.
-    pub fn affords_retry(&self, id: BackendId, cost: Counts) -> bool {
+    pub(crate) fn affords_retry(&self, id: BackendId, cost: Counts) -> bool {
         !self.budget_left(id, cost).is_in_last_quarter()
     }
 
     /// Whether optional work fits a backend's budgets and its `housekeeping.share`.
-    pub fn affords_housekeeping(&self, id: BackendId, cost: Counts) -> bool {
+    pub(crate) fn affords_housekeeping(&self, id: BackendId, cost: Counts) -> bool {
         let share = self.policy().maintenance.housekeeping_share;
         self.account(id)
             .is_some_and(|account| account.affords(cost) && account.is_within_share(cost, share))

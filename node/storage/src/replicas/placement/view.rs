@@ -99,7 +99,7 @@ impl BackendView {
     }
 
     /// Whether its disk has at most `bytes` left.
-    pub fn disk_lacks(&self, bytes: u64) -> bool {
+    pub(crate) fn disk_lacks(&self, bytes: u64) -> bool {
         self.disk.is_some_and(|disk| disk.usable <= bytes)
     }
 

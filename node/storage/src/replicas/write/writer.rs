@@ -155,7 +155,7 @@ impl BlobWriter {
         budget::streamed_put(self.chunk.bytes() as u64)
     }
 
-    /// The part of [`memory_for`](Self::memory_for) with which a write to disks can finish: one received piece, the
+    /// The part of `memory_for` with which a write to disks can finish: one received piece, the
     /// chunk being sealed, and three that the replicas share. `None` for a body that is sealed in memory.
     pub(crate) fn floor(&self, length: u64) -> Option<u64> {
         // The encoder batches smaller chunks.
@@ -196,7 +196,7 @@ impl BlobWriter {
     }
 
     /// Reads and verifies `body`, and stores it on the backends of `route`. `memory` reserves or borrows the sum of
-    /// [`memory_for`](Self::memory_for) and [`replay_memory`](Self::replay_memory). It is released when the last put
+    /// `memory_for` and `replay_memory`. It is released when the last put
     /// that may hold the body's bytes ends, which can be long after the request. If it has buffers for that,
     /// the blobs are sent in parallel.
     ///

@@ -19,7 +19,7 @@ use super::reader::BlobReader;
 use crate::replicas::attached::AttachedBackend;
 
 pub use cursor::ShardCursor;
-pub use stream::{ShardReadError, ShardStream};
+pub(crate) use stream::{ShardReadError, ShardStream};
 
 /// One shard on a backend.
 #[derive(Debug, Clone)]
@@ -93,7 +93,7 @@ impl BlobReader {
     ///
     /// # Errors
     /// The blob's row is corrupt.
-    pub fn open_shards(
+    pub(crate) fn open_shards(
         self: &Arc<Self>,
         blob: BlobId,
         content: &BlobContent,

@@ -31,7 +31,7 @@ const PREFETCH_WAIT: Duration = Duration::from_millis(250);
 
 /// Why a range could not be read from shards.
 #[derive(Debug, thiserror::Error)]
-pub enum ShardReadError {
+pub(crate) enum ShardReadError {
     /// Neither the data shard nor k others could be read.
     #[error("fewer than {needed} shards could be read; check the backends with `holdfast admin status`")]
     TooFew {
@@ -53,7 +53,7 @@ impl ShardReadError {
 
 /// A range of a blob's stored bytes being read. At most k gets are open at a time, and k more during a hedge.
 #[derive(Debug)]
-pub struct ShardStream {
+pub(crate) struct ShardStream {
     layout: ShardLayout,
     candidates: Vec<Candidate>,
     /// The bytes that have not been returned.
@@ -105,7 +105,7 @@ enum Failure {
 
 impl ShardStream {
     /// Reads `range` of the blob's stored bytes. Earlier `files` are preferred, and an index may occur more than once.
-    pub fn new(layout: ShardLayout, files: Vec<ShardFile>, range: Range<u64>) -> Self {
+    pub(crate) fn new(layout: ShardLayout, files: Vec<ShardFile>, range: Range<u64>) -> Self {
         let candidates = files.into_iter().map(|file| Candidate {
             file,
             failures: 0,
@@ -143,7 +143,7 @@ impl ShardStream {
     ///
     /// # Errors
     /// Too few shards can be read. The bytes already returned are valid.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, ShardReadError> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, ShardReadError> {
         while !self.left.is_empty() {
             let mut segment = self.take_segment()?;
             if segment.opened < segment.cursors.len() {
