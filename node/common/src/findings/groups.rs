@@ -8,28 +8,37 @@ use super::Code;
 /// A finding as a node of any release reports it.
 #[derive(Clone, Copy, Debug)]
 pub struct Reported<'a> {
+    /// The name of its code.
     pub code: &'a str,
+    /// False for a note.
     pub is_problem: bool,
+    /// `None` if it concerns the whole cluster.
     pub node: Option<&'a str>,
+    /// The name of the backend, job, bucket or key, if any.
     pub subject: &'a str,
     /// Empty from release 0.7.0, whose findings are then grouped by code and subject alone.
     pub backends: &'a [String],
+    /// The observed facts.
     pub what: &'a str,
+    /// What an operator can do.
     pub remedy: &'a str,
 }
 
 /// A message, and every node that has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line<'a> {
+    /// The name of the finding's code.
     pub code: &'a str,
     /// Empty if it concerns the whole cluster.
     pub nodes: Vec<&'a str>,
+    /// The observed facts.
     pub what: &'a str,
 }
 
 /// The findings of one code, or all exhausted budgets, with those that follow from them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group<'a> {
+    /// False for a group of notes.
     pub is_problem: bool,
     /// Whether a cause or consequence [is an outage](Code::is_outage).
     pub is_outage: bool,

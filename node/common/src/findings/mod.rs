@@ -10,6 +10,7 @@ pub use raft_types::status_code::{Code, Severity};
 /// One occurrence of a problem or note.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
+    /// The kind of problem or note.
     pub code: Code,
     /// `None` if it concerns the whole cluster.
     pub node: Option<String>,
@@ -22,6 +23,7 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// A finding about the whole cluster.
     pub fn new(code: Code, what: impl Into<String>) -> Self {
         Self {
             code,
@@ -32,12 +34,14 @@ impl Finding {
         }
     }
 
+    /// Attributes the finding to a node.
     #[must_use]
     pub fn on_node(mut self, node: &str) -> Self {
         self.node = Some(node.to_owned());
         self
     }
 
+    /// Names the backend, job, bucket or key that it concerns.
     #[must_use]
     pub fn about(mut self, subject: &str) -> Self {
         self.subject = subject.to_owned();

@@ -123,11 +123,3 @@ section! {
         addresses_file: Option<PathBuf> = key(Form::Path).required().local();
     }
 }
-
-impl ClusterConfig {
-    /// Whether the cluster begins with more nodes than this one.
-    #[must_use]
-    pub fn has_several_nodes(&self) -> bool {
-        self.peers.len() > 1
-    }
-}

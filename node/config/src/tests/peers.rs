@@ -92,7 +92,7 @@ fn without_the_section_there_are_no_peers_and_nothing_of_it_is_printed() {
 fn a_section_of_three_nodes_is_read_with_its_defaults() {
     let files = Files::new();
     let config = cluster(&files.yaml(&[THREE, &files.secret()]));
-    assert!(config.has_several_nodes());
+    assert_eq!(config.peers.len(), 3);
     assert_eq!(config.name, "holdfast");
     assert_eq!(config.peer_addr.to_string(), "0.0.0.0:9100");
     assert_eq!(config.admin_addr.to_string(), "0.0.0.0:9200");

@@ -26,7 +26,7 @@ pub use action::{Action, Hold};
 pub use coded::next_action;
 pub use findings::{Finding, Findings};
 pub use goal::{Erasure, Goal, Goals};
-pub use page::{Batch, Lane, Page, pending_backends, plan_batch, plan_page};
+pub use page::{Batch, Lane, pending_backends, plan_batch};
 pub use policy::{Policies, Policy};
 pub use preview::{Preview, preview};
 pub use rebalance::{Balance, Load, Move};

@@ -7,7 +7,7 @@ use raft_machine::{Fault, ReadTables};
 use raft_types::records::{BlobRecord, ReplicaState, WorkKind};
 use raft_types::{BackendId, BlobId, MillisUtc};
 
-use super::{Findings, Goal, Goals, Hold, Obstacle, Policies, Policy, next_action};
+use super::{Findings, Goal, Goals, Hold, Obstacle, next_action};
 
 /// Where blobs are looked for, the most urgent first. A blob is worked on by the first lane that lists it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,22 +34,7 @@ impl Lane {
     }
 }
 
-/// What a page of a lane holds.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Page {
-    /// Blobs that have a next step.
-    pub due: Vec<BlobId>,
-    /// Those of them that have too few copies.
-    pub at_risk: Vec<BlobId>,
-    /// How many need something that cannot be done now.
-    pub held: BTreeMap<Obstacle, u64>,
-    /// All work rows of the page, each with the time since which it stands.
-    pub work: Vec<(MillisUtc, BlobId)>,
-    /// After which blob the next page begins; `None` at the end.
-    pub next: Option<BlobId>,
-}
-
-/// Like [`Page`], with storage classes.
+/// What one batch of a lane holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
     /// Blobs that have a next action.
@@ -67,50 +52,6 @@ pub struct Batch {
 }
 
 /// Looks at `limit` rows of a lane, those after the blob `after`.
-///
-/// # Errors
-/// The state could not be read.
-pub fn plan_page(
-    tables: &impl ReadTables,
-    policy: &Policy,
-    lane: Lane,
-    after: Option<BlobId>,
-    limit: usize,
-) -> Result<Page, Fault> {
-    let policies = Policies {
-        default: policy.clone(),
-        buckets: BTreeMap::new(),
-    };
-    plan_page_by_bucket(tables, &policies, lane, after, limit)
-}
-
-/// Like [`plan_page`], with a policy per bucket.
-///
-/// # Errors
-/// The state could not be read.
-pub(crate) fn plan_page_by_bucket(
-    tables: &impl ReadTables,
-    policy: &Policies,
-    lane: Lane,
-    after: Option<BlobId>,
-    limit: usize,
-) -> Result<Page, Fault> {
-    let batch = plan_batch(tables, &Goals::new(policy.clone()), lane, after, limit)?;
-    // The other holds need a storage class.
-    let held = batch.held.into_iter().filter_map(|(hold, blobs)| match hold {
-        Hold::Obstacle(obstacle) => Some((obstacle, blobs)),
-        _ => None,
-    });
-    Ok(Page {
-        due: batch.due,
-        at_risk: batch.at_risk,
-        held: held.collect(),
-        work: batch.work,
-        next: batch.next,
-    })
-}
-
-/// Like [`plan_page`], with a goal per bucket and storage class.
 ///
 /// # Errors
 /// The state could not be read.

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::accepted::Accepted;
-use super::cert_policy::{CertPolicy, PeerCertPolicy};
+use super::cert_policy::CertPolicy;
 use super::socket;
 use crate::http::{BackOff, Listener, is_connection_error};
 
@@ -63,9 +63,6 @@ pub struct ProvenListener<D> {
     accepting: JoinHandle<()>,
     policy: PhantomData<fn() -> D>,
 }
-
-/// The port of the peers.
-pub type PeerListener = ProvenListener<PeerCertPolicy>;
 
 impl<D: CertPolicy> ProvenListener<D> {
     /// Accepts on `listener`, and yields those who prove that they may come in. Ends when nobody takes

@@ -33,4 +33,4 @@ pub use admin::{AdminCredentials, AdminFiles};
 pub use cert_policy::{AdminPortPolicy, CertPolicy, PeerCall, PeerCertPolicy, PeerPortPolicy};
 pub use dial::{Dialer, dial_as_admin, is_listening};
 pub use expiry_watch::ExpiryWatch;
-pub use listener::{INVITED, ListenerLimits, PeerListener, ProvenListener};
+pub use listener::{INVITED, ListenerLimits, ProvenListener};

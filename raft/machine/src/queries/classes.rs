@@ -1,7 +1,7 @@
 //! The storage classes in use, and pending changes of class.
 
-use raft_types::keys::{BucketCountersKey, KeyRange, RelabelKey, Table};
-use raft_types::records::{BucketCounters, ClassSet, StorageClass};
+use raft_types::keys::{KeyRange, RelabelKey, Table};
+use raft_types::records::{BucketCounters, ClassSet};
 use raft_types::{BucketId, UploadId};
 
 use crate::fault::Fault;
@@ -16,18 +16,6 @@ fn classes_of(counters: &BucketCounters) -> ClassSet {
 /// The classes of a bucket's versions and open uploads, and always `STANDARD`.
 pub fn bucket_classes(tables: &impl ReadTables, bucket: BucketId) -> Result<ClassSet, Fault> {
     Ok(classes_of(&super::bucket_counters(tables, bucket)?))
-}
-
-/// Whether a version or open upload is placed in a class; always true for `STANDARD`. Reads one row per bucket.
-pub fn class_in_use(tables: &impl ReadTables, class: StorageClass) -> Result<bool, Fault> {
-    let range = KeyRange::of_table(Table::BucketCounters);
-    let mut buckets = rows::scan::<_, BucketCountersKey>(tables, &range)?;
-    while let Some((_, counters)) = buckets.take()? {
-        if classes_of(&counters).contains(class) {
-            return Ok(true);
-        }
-    }
-    Ok(class == StorageClass::Standard)
 }
 
 /// The first manifest after `after` whose parts wait for a change of class.

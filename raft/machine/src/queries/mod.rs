@@ -34,7 +34,7 @@ mod versions_listing;
 pub use backends::{backend, backend_by_name, backend_counters, backends};
 pub use blobs::{AttemptState, attempt_state, blob, blobs_after, manifest};
 pub use buckets::{bucket, bucket_by_name, bucket_counters, buckets_after, live_and_deleted_buckets};
-pub use classes::{bucket_classes, class_in_use, next_relabel};
+pub use classes::{bucket_classes, next_relabel};
 pub use cluster::{
     backups, counters, has_feature, identity, incarnation, incarnations, incidents, node, node_by_name,
     nodes, revision, settings, tokens,

@@ -158,7 +158,7 @@ impl Node {
 
 /// A node that listens.
 struct Listening {
-    listener: PeerListener,
+    listener: ProvenListener<PeerCertPolicy>,
     streams: mpsc::Receiver<PeerStream>,
     tls: Arc<PeerTls>,
 }
@@ -167,7 +167,7 @@ impl Listening {
     fn start(node: &Node, limits: ListenerLimits) -> Self {
         let socket = bind(&(Ipv4Addr::LOCALHOST, 0).into()).unwrap();
         let tls = node.load();
-        let (listener, streams) = PeerListener::start(socket, Arc::clone(&tls), limits);
+        let (listener, streams) = ProvenListener::<PeerCertPolicy>::start(socket, Arc::clone(&tls), limits);
         Self {
             listener,
             streams,

@@ -60,9 +60,17 @@ fn transition_changes_only_the_class() {
     assert_eq!(set_class(&mut machine, &target, Glacier), 1);
     assert_eq!(machine.current("a"), Some(expected));
     assert_eq!(classes(&machine, blob), [Glacier]);
-    assert!(queries::class_in_use(&machine.tables, Glacier).unwrap());
+    assert!(
+        queries::bucket_classes(&machine.tables, machine.bucket)
+            .unwrap()
+            .contains(Glacier)
+    );
     machine.delete("a", None);
-    assert!(!queries::class_in_use(&machine.tables, Glacier).unwrap());
+    assert!(
+        !queries::bucket_classes(&machine.tables, machine.bucket)
+            .unwrap()
+            .contains(Glacier)
+    );
 }
 
 #[test]
