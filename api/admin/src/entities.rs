@@ -3,6 +3,7 @@
 use crate::proto::{Entity, EntityChange, EntityGrant, EntityName};
 
 impl EntityName {
+    /// The entity of this kind and name.
     pub fn new(kind: &str, name: &str) -> Self {
         Self {
             kind: kind.to_owned(),
@@ -12,12 +13,14 @@ impl EntityName {
 }
 
 impl EntityGrant {
+    /// A grant to read `place`, and to write it if `write` is set.
     pub fn new(place: String, write: bool) -> Self {
         Self { place, write }
     }
 }
 
 impl EntityChange {
+    /// A change of the named entity, whose other fields `fill` sets.
     pub fn new(kind: &str, name: &str, fill: impl FnOnce(&mut Self)) -> Self {
         let mut change = Self {
             kind: kind.to_owned(),

@@ -57,7 +57,6 @@ pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumType, ObjectChecksum};
 pub use conditions::{ETagMatch, ReadConditions, ReadVerdict, WriteConditions};
 pub use configuration::{ObjectDescription, ObjectDetails, Resource, StorageClasses};
 pub use copy::{Copied, CopyObject, CopyPart, CopySource};
-pub use denial::Denial;
 pub use early_kms::EarlyKms;
 pub use error::{Condition, Error};
 pub use identity::{Caller, Credential, Owner, RequestId, RequestInfo, SecretKey};

@@ -148,7 +148,7 @@ fn best(candidates: &[Candidate], placement: &Placement<'_>, chosen: &[BackendId
             let holders = candidates
                 .iter()
                 .filter(|other| holds(other))
-                .map(Candidate::failure_domain);
+                .map(|holder| holder.domain);
             let load = match placement.strategy {
                 RoutingStrategy::Pack => (0, 0),
                 RoutingStrategy::Spread => (candidate.share_used(), candidate.used),

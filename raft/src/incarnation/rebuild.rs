@@ -161,10 +161,6 @@ impl Rebuilding {
         self.state.view()
     }
 
-    pub(crate) fn apply(&mut self, step: Adopt) -> Result<Outcome, Error> {
-        apply(&self.state, &mut self.begun.last, self.now, step)
-    }
-
     /// Applies one step to the staged state, at the next log index.
     pub fn recover(&mut self, step: RecoveryStep) -> Result<Outcome, Error> {
         let last = &mut self.begun.last;

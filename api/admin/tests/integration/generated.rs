@@ -46,6 +46,7 @@ fn generate() -> String {
         .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")
         .message_attribute(".", "#[serde(default)]")
         .message_attribute(format!("{PACKAGE}Loss"), "#[derive(PartialOrd, Ord)]")
+        .field_attribute(format!("{PACKAGE}StatusFinding.backends"), "#[serde(skip)]")
         .enum_attribute(".", r#"#[serde(rename_all = "snake_case")]"#);
     // `--json` shows the value of an enum field by its name.
     for message in descriptors.file.iter().flat_map(|file| &file.message_type) {

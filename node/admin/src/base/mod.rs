@@ -2,7 +2,7 @@
 
 pub(crate) mod administrator;
 pub(crate) mod census;
-pub(crate) mod error;
+pub mod error;
 pub(crate) mod old_formats;
 pub mod roles;
 pub mod service;

@@ -137,7 +137,7 @@ impl Policy {
     ) -> (usize, usize) {
         let others = others
             .filter_map(|other| self.backend(other))
-            .map(Candidate::failure_domain);
+            .map(|holder| holder.domain);
         self.backend(backend)
             .map_or((0, 0), |found| found.domain.neighbours(others))
     }

@@ -289,11 +289,6 @@ impl Account {
         })
     }
 
-    /// What is left of all budgets.
-    pub(crate) fn left(&self) -> BudgetLeft {
-        self.left_of(|_| true, Counts::default())
-    }
-
     /// What a request would leave of the budgets that it draws on. Cheap enough for every read.
     pub(crate) fn left_after(&self, cost: Counts) -> BudgetLeft {
         self.left_of(|limit| limit.used(&cost) > 0, cost)

@@ -5,7 +5,7 @@ use node_backend::{ErrorKind, Operation};
 use node_common::{Billing, Budget, BudgetSettings, Price};
 use raft_machine::queries;
 use raft_types::commands::{RemoveReplica, SetBackendState};
-use raft_types::records::{BackendState, Limit, Resource};
+use raft_types::records::{BackendState, Counts, Limit, Resource};
 use raft_types::{BackendName, Command, Outcome};
 
 use crate::testing::{Options, World, bytes, hit_limit};
@@ -258,7 +258,7 @@ async fn retries_leave_the_last_quarter_of_the_budgets_they_use() {
         account.charge(read, Purpose::Client).await.unwrap();
         assert!(!world.attached.affords_retry(id, read));
     }
-    assert!(account.left().is_in_last_quarter());
+    assert!(account.left_of_all_after(Counts::default()).is_in_last_quarter());
     assert!(world.attached.affords_retry(id, cost(Operation::Put, 1)));
     world.shutdown().await;
 }

@@ -1,6 +1,6 @@
 //! Keys whose components all have their natural encoding.
 
-use super::{KeyError, KeyReader, RowKey, Table, row_key};
+use super::{KeyError, KeyPart, KeyReader, RowKey, Table, row_key};
 use crate::Outcome;
 use crate::ids::{
     Attempt, BackendId, BlobId, BucketId, EpochId, IncarnationCounter, KeyVersion, NodeId, PartNumber, RowId,

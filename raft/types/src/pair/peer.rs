@@ -39,6 +39,7 @@ choice! {
 record! {
     /// The settings of a site that its applications may depend on, and that do not follow.
     pub struct LocalSettings {
+        /// One entry for each setting.
         1 => settings: Vec<LocalSetting>,
     }
 }

@@ -63,8 +63,11 @@ record! {
 record! {
     /// Replaces the row of an [`UnsentRemovalKey`].
     pub struct QueueEdit {
+        /// The key's bucket.
         1 => bucket: BucketId,
+        /// The key's position in the queue.
         2 => position: VersionId,
+        /// The key's version.
         3 => version: VersionId,
         /// `None` deletes the row.
         4 => removal: Option<Removal>,

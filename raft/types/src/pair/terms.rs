@@ -14,6 +14,7 @@ record! {
     /// The leader of the primary site.
     #[derive(Copy)]
     pub struct LeaderTerm {
+        /// Its cluster's incarnation.
         1 => incarnation: Incarnation,
         /// The Raft term in which it leads.
         2 => term: u64,
@@ -56,7 +57,9 @@ record! {
     /// What a standby has learnt from the reports. It counts only for this primary and period of the pair.
     #[derive(Copy)]
     pub struct PrimaryTerm {
+        /// The primary site.
         1 => cluster: ClusterId,
+        /// The period of the pair.
         2 => period: u64,
         /// The sender of the latest report.
         3 => leader: LeaderTerm,

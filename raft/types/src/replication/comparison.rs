@@ -6,6 +6,7 @@ use crate::ids::VersionId;
 
 numbered! {
     /// What a comparison can find about a version, the most serious first.
+    #[allow(missing_docs, reason = "`text` describes each variant")]
     pub enum Kind {
         1 => Missing,
         2 => Lost,
@@ -45,19 +46,25 @@ impl Kind {
 record! {
     /// A page of versions, with what the listed site knows about them.
     pub struct ExaminedPage {
+        /// The versions.
         1 => page: VersionPage,
+        /// What is known about some of them.
         2 => findings: Vec<Finding>,
     }
 }
 
 record! {
+    /// What a comparison has found about one version.
     pub struct Finding {
+        /// The version.
         1 => version: VersionId,
+        /// What was found.
         2 => kind: Kind,
     }
 }
 
 record! {
+    /// Asks the other site to check itself and the return link.
     pub struct CheckRequest {
         /// Asks a demoted site for [`PeerCheck::obstacle`], which may start a comparison.
         1 => for_switch: bool,

@@ -47,7 +47,9 @@ choice! {
         3 => Stored(VersionName),
         /// What the receiver lacks.
         4 => Gaps(Gaps),
+        /// A page of versions, with findings.
         20 => Examined(ExaminedPage),
+        /// The result of a check.
         21 => Checked(PeerCheck),
         /// A sealed `SiteResponse`.
         30 => Sealed(Bytes),

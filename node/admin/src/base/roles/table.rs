@@ -18,6 +18,7 @@ macro_rules! calls {
     ($($call:ident: $role:ident, $keys:ident, $http:ident;)+) => {
         /// An admin call, named without its service.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[allow(missing_docs, reason = "the files in `api/proto` describe the calls")]
         pub enum AdminCall {
             $($call),+
         }
@@ -25,6 +26,7 @@ macro_rules! calls {
         impl AdminCall {
             pub(crate) const ALL: &[Self] = &[$(Self::$call),+];
 
+            /// What a caller needs to make the call.
             pub fn permission(self) -> Permission {
                 match self {
                     $(Self::$call => Permission::new(stringify!($call), AdminRole::$role, KeyAccess::$keys)),+

@@ -7,8 +7,10 @@
 use std::fs::read_to_string;
 use std::time::Duration;
 
-use api_admin::proto::{BackendAction, ChangeBackendRequest, Invitation, InviteMachineRequest};
-use api_admin::{AdminCaller, port as admin};
+use api_admin::AdminCaller;
+use api_admin::proto::{
+    BackendAction, ChangeBackendRequest, Invitation, InviteMachineRequest, IssueTokenRequest,
+};
 use futures_util::{StreamExt, stream};
 use node_cluster::enrollment::channel::{Acceptor, MAX_HANDSHAKES, Secret, TIMEOUT, Token, receive, send};
 use node_cluster::enrollment::disks::DiskPlan;
@@ -252,7 +254,7 @@ impl AdminService {
         if !plan.lost.is_empty() && self.has_unreachable_blobs().await {
             notes.push("warning: some objects have no reachable replica. If the old disk has survived, mount it and join again with --replace".to_owned());
         }
-        let token = admin::IssueToken {
+        let token = IssueTokenRequest {
             name: Some(member.name.clone()),
             uses: 1,
             lifetime_ms: WEEK_MS,

@@ -55,8 +55,9 @@ impl NamedKeys for Administrator {
         };
         let agreed = service.metadata.agreed_time();
         // The scan can outlast the time limit of a query.
-        let scan =
-            raft_time::spawn_blocking(move || Ok(report::full(&view.for_scan(), &name, &record, agreed)?));
+        let scan = raft_time::spawn_blocking(move || {
+            report::full(&view.for_scan(), &name, &record, agreed).map_err(Error::from)
+        });
         let mut report = scan.await.map_err(|error| Error::Internal(error.to_string()))??;
         report.recovery.extend(backups);
         Ok(Response::new(report))

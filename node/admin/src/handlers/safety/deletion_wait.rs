@@ -46,7 +46,7 @@ impl AdminService {
         DELETIONS.clone_into(&mut job.name);
         for (id, name) in self.waiting_backends(tables)? {
             let counters = queries::backend_counters(tables, id)?;
-            let mut work = HeldWork {
+            let work = HeldWork {
                 action: format!(
                     "delete garbage from {name}; if this cluster is a copy, its original loses that data"
                 ),

@@ -81,7 +81,7 @@ impl Administrator {
     async fn edit_sign_on(&self, request: Request<String>, kind: Kind, edit: Edit) -> Reply {
         let admin = authenticated_caller(&request)?;
         let service = self.service()?;
-        let mut item = SignOnName {
+        let item = SignOnName {
             name: request.into_inner(),
         };
         let before = service.query(|tables| Ok(tables.clone())).await?;

@@ -75,7 +75,9 @@ impl<'a> Findings<'a> {
         let mut findings = Self::start(service, view, facts);
         // Without a leader there are no reports, and every other node would look lost.
         if facts.leader().is_some() {
-            findings.check("redundancy", |findings| Ok(findings.redundancy(census?)?));
+            findings.check("redundancy", |findings| {
+                findings.redundancy(census?).map_err(Error::from)
+            });
             findings.check("space", Self::space);
             findings.check("free capacity", Self::capacity);
             findings.check("writes", Self::writes);
