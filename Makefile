@@ -97,7 +97,7 @@ fix: build-deps ## Apply formatting and lint fixes, and regenerate the reference
 	UPDATE_REFERENCE=1 $(PREBUILT) $(CARGO) test --workspace --lib --quiet reference_page
 
 .PHONY: book
-book: ## Build the manual, and fail on warnings and dead links
+book: ## Build the manual and the developers' book, and fail on warnings and dead links
 	@HOLDFAST_TOOLS="$(CACHE)/tools" deploy/install-build-deps book
 	PATH="$(CACHE)/tools/mdbook/bin:$$PATH" python3 .ci/build_book.py "$(CARGO_TARGET_DIR)/book"
 
@@ -163,7 +163,7 @@ test-deploy: build-deps ## Test the packages, the Helm chart and the Nomad job w
 	$(PREBUILT) .ci/install/nomad.d/check "$(CARGO_TARGET_DIR)/debug/holdfast"
 
 # Runs the release binary as it is shipped: the package and the image in an emulated machine, the chart on a Kubernetes API
-# server, and the Nomad job. The newest package is the one that `deb` has just written. See CONTRIBUTING.md.
+# server, and the Nomad job. The newest package is the one that `deb` has just written. See docs/dev/testing.md.
 test-install: deb ## Test the release binary under systemd, Docker, Kubernetes and Nomad
 	@deploy/install-build-deps guest
 	$(PREBUILT) .ci/install/guest "$$(ls -t "$(CARGO_TARGET_DIR)"/dist/holdfast_*.deb | head -n 1)" "$(CARGO_TARGET_DIR)/release/holdfast"

@@ -1,4 +1,4 @@
-"""Builds the manual into the given directory. Fails on mdBook warnings and on dead links in the HTML."""
+"""Builds the manual into a directory, and the developers' book below it. Fails on mdBook warnings and dead links."""
 
 import html
 import os
@@ -23,11 +23,9 @@ def dead_links(book: Path) -> Iterator[str]:
                 yield f"{page.relative_to(book)}: dead link: {link}"
 
 
-def main() -> None:
-    book = Path(sys.argv[1]).resolve()
-    docs = Path(__file__).resolve().parent.parent / "docs"
+def build_book(source: Path, destination: Path) -> None:
     build = subprocess.run(
-        ["mdbook", "build", str(docs), "--dest-dir", str(book)],
+        ["mdbook", "build", str(source), "--dest-dir", str(destination)],
         env={**os.environ, "MDBOOK_LOG": "warn"},
         stderr=subprocess.PIPE,
         text=True,
@@ -35,6 +33,14 @@ def main() -> None:
     )
     if build.returncode or build.stderr:
         sys.exit(f"mdbook failed or warned:\n{build.stderr}")
+
+
+def main() -> None:
+    book = Path(sys.argv[1]).resolve()
+    docs = Path(__file__).resolve().parent.parent / "docs"
+    # The output mirrors the sources, so that relative links between the books work. A build empties its destination.
+    build_book(docs, book)
+    build_book(docs / "dev", book / "dev")
     if dead := list(dead_links(book)):
         sys.exit("\n".join(dead))
     print(book / "index.html")

@@ -1,4 +1,4 @@
-//! Failpoints: places where a test pauses the process to inject a fault (`docs/reference/crash-points.md`).
+//! Failpoints: places where a test pauses the process to inject a fault (`docs/dev/crash-points.md`).
 //!
 //! A failpoint is armed while a Unix socket with its name exists in the [`folder`]. A task that reaches it connects,
 //! which notifies the test, and waits until the test disconnects. Several failpoints may share one location; they

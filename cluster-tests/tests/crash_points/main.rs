@@ -1,4 +1,4 @@
-//! Tests every crash point of `docs/reference/crash-points.md` in five failure modes, on real processes.
+//! Tests every crash point of `docs/dev/crash-points.md` in five failure modes, on real processes.
 //!
 //! A scenario drives a node's task to the crash point and pauses it there. The mode then injects its fault, the task is
 //! released, and the cluster heals. Each scenario checks what clients may see afterwards; all share one backend audit.
@@ -71,7 +71,7 @@ async fn every_promise_holds_whatever_strikes_at_a_crash_point() {
 
 #[test]
 fn the_page_names_every_point() {
-    let page = include_str!("../../../docs/reference/crash-points.md");
+    let page = include_str!("../../../docs/dev/crash-points.md");
     let rows = page
         .lines()
         .filter_map(|line| line.strip_prefix("| `cp_")?.split_once('`'));

@@ -1,5 +1,5 @@
 //! Power loss while the metadata write-ahead log is rotated: entries in the new log must never survive if entries
-//! in the old one are lost (`docs/adr/0007`).
+//! in the old one are lost.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

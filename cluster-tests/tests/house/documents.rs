@@ -224,11 +224,15 @@ fn paths(text: &str) -> Vec<String> {
 #[test]
 fn summary_lists_every_page() {
     let docs = root().join("docs");
-    let summary = docs.join("SUMMARY.md");
-    let targets = links(&read(&summary));
-    let listed: BTreeSet<PathBuf> = targets.iter().map(|target| docs.join(target)).collect();
+    let mut listed = BTreeSet::new();
+    for book in [docs.clone(), docs.join("dev")] {
+        let summary = book.join("SUMMARY.md");
+        let targets = links(&read(&summary));
+        listed.extend(targets.iter().map(|target| book.join(target)));
+        listed.insert(summary);
+    }
     let mut missing = markdown_files(&docs);
-    missing.retain(|page| *page != summary && !listed.contains(page));
+    missing.retain(|page| !listed.contains(page));
     assert!(missing.is_empty(), "not in SUMMARY.md: {missing:?}");
 }
 

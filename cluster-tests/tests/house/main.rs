@@ -1,5 +1,5 @@
 //! Architecture tests: which crates may depend on each other, which crates may use which libraries, and whether
-//! documentation links resolve. Changing a rule changes the architecture, so update `docs/ARCHITECTURE.md` first.
+//! documentation links resolve. Changing a rule changes the architecture, so update `docs/dev/ARCHITECTURE.md` first.
 
 #![allow(
     clippy::unwrap_used,

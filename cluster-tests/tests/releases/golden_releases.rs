@@ -157,7 +157,7 @@ fn every_release_has_golden_data() {
         .collect();
     assert_eq!(
         released, VERSIONS,
-        "add the release's stored data, as CONTRIBUTING.md describes"
+        "add the release's stored data, as docs/dev/compatibility.md describes"
     );
 }
 

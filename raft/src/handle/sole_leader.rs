@@ -1,11 +1,15 @@
 //! Read fast path for a leader that is the only voter.
 //!
 //! Such a leader alone decides what is committed, so every write acknowledged by any node has already been applied on
-//! it. A local read needs only the applied state, without a round through the Raft core.
+//! it. A local read needs only the applied state, without a round through the Raft core. That round has two queues
+//! and four thread switches, which would be most of the cost of a small GET.
 //!
 //! This holds once one round has confirmed that all entries committed under earlier leaders are applied, until
 //! leadership changes or another node is about to become a voter. Code that changes the voters must call
 //! [`SoleLeader::resign`] before proposing the change, and [`SoleLeader::settle`] once no change is in progress.
+//!
+//! With several voters, the leader always runs the round. A leader lease would need guards against restarted and paused
+//! nodes.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

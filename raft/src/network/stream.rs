@@ -2,6 +2,9 @@
 //!
 //! The process that runs the node handles certificates, host names and sockets, and supplies streams with a verified
 //! peer name. This crate decides which names belong to the cluster and under which node ids.
+//!
+//! Elections and snapshots can thus be tested in one process, over in-memory streams that a test can break, and
+//! certificate tests need no cluster.
 
 use std::io;
 

@@ -161,6 +161,9 @@ fn peer(founder: &Founder) -> (u64, Peer) {
 }
 
 /// Commits the first entry, unless it is committed. All founders propose the same one.
+///
+/// It has no session or sequence number, because a session needs a node row and this entry writes the first ones. It
+/// needs none either: it changes only a state without a cluster identity, so a duplicate or a rival has no effect.
 async fn bind(handle: &MetadataHandle, membership: &Membership) -> Result<(), Error> {
     let nodes = membership.founders.iter().map(|founder| BoundNode {
         name: founder.name.clone(),

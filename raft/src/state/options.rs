@@ -9,7 +9,8 @@ use rocksdb::{
 };
 
 /// WAL after which the memtable is written out and another WAL begun, by our own hand: see
-/// [`super::generation::Generation::write`]. Bounds the replay at the next start, too.
+/// [`super::generation::Generation::write`]. Bounds the replay at the next start, too, at the cost of smaller and more
+/// frequent flushes.
 pub(crate) const WAL_BYTES: u64 = 16 << 20;
 
 /// [`WAL_BYTES`], or less under a small memory limit.

@@ -2,6 +2,9 @@
 //!
 //! The code is generated here instead of in a build script, so that builds need neither the generator nor its
 //! dependencies, and changes show up in review. `UPDATE_GENERATED=1` rewrites it.
+//!
+//! A build script's dependencies would also share Cargo features with those of the RocksDB bindings, so a change among
+//! them would recompile RocksDB. `protox` parses the definition, so `protoc` is not needed.
 
 use std::fs;
 use std::path::Path;

@@ -5,7 +5,9 @@
 //! An **attempt**, recognised by its last segment `<32 hex digits>-<hex digits>`, is stored in a subdirectory named
 //! after its first six digits: `e/0000ab12…-1` is the file `e/0000ab/0000ab12…-1`. The first four digits of a blob
 //! id are the group of its bucket and the next two are random, so an epoch is sharded into 256 directories per
-//! group. The directory name is a prefix of the file name, so directory order equals key order.
+//! group. The directory name is a prefix of the file name, so directory order equals key order. With an epoch's 100,000
+//! attempts in one directory, create, delete and sync would be slow on some file systems. Each new directory costs
+//! one more directory sync.
 //!
 //! The **temporary file** of a put is stored next to its final name as `.<name>.<32 hex digits>.tmp`.
 //!

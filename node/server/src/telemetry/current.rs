@@ -2,6 +2,9 @@
 //!
 //! A span per request would do the same, but would cost every request, and most log only one line. This costs
 //! one store on entry; the ID is read only when a line is written.
+//!
+//! Tasks and blocking threads that a request spawns do not inherit the ID, so the request that awaits them logs their
+//! errors.
 
 use std::future::Future;
 

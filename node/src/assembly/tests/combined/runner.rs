@@ -1,6 +1,6 @@
 //! Runs each history in a child process, because statics would carry state from one simulation to the next.
 //!
-//! `CONTRIBUTING.md` lists the environment variables.
+//! `docs/dev/simulator.md` lists the environment variables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};

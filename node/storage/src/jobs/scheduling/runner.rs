@@ -1,4 +1,4 @@
-//! The runner of background work outside Raft. `docs/ARCHITECTURE.md#background-work` lists the exceptions.
+//! The runner of background work outside Raft. `docs/dev/ARCHITECTURE.md#background-work` lists the exceptions.
 //!
 //! It repeats the steps of a [`BackgroundTask`], and reports failures and panics. A [`Job`] runs as such a task, and the
 //! runner also applies leadership, pauses, run requests, recovery holds and per-backend backoff to it.

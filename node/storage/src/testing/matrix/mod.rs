@@ -1,4 +1,4 @@
-//! The fault matrix: every backend fault against every operation that uses backends (`docs/reference/crash-points.md`).
+//! The fault matrix: every backend fault against every operation that uses backends (`docs/dev/crash-points.md`).
 //!
 //! Each test is a column, and each cell runs once per [`Reach`]. Creating a world costs more than running a cell, so a
 //! world that a cell leaves intact is reused.
@@ -45,7 +45,7 @@ async fn column(backends: u32, scenario: impl AsyncFn(&mut Cell)) {
 
 #[test]
 fn the_page_names_every_fault() {
-    let page = include_str!("../../../../../docs/reference/crash-points.md");
+    let page = include_str!("../../../../../docs/dev/crash-points.md");
     for row in faults::rows() {
         assert!(page.contains(row.name), "{}", row.name);
     }

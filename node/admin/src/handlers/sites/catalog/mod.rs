@@ -1,4 +1,4 @@
-//! Keeps the users, rights and bucket settings of paired sites equal. See `docs/reference/site-catalog.md`.
+//! Keeps the users, rights and bucket settings of paired sites equal. See `docs/reference/sites.md`.
 
 mod baseline;
 mod declared;
