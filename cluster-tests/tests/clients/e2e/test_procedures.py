@@ -178,10 +178,10 @@ class TestOneCluster:
         hosts[0].run(take, DELETE_TWO, Step("echo damaged | aws s3 cp - s3://photos/3.jpg"), *restore, COMPARE)
 
     def test_replace_a_disk(self, hosts: list[Host]) -> None:
-        mount, *add = Section("backends", "Add a disk").steps
+        mount, *add = Section("disks", "Add a disk").steps
         mount = mount.fill("/dev/sdb1", "-t tmpfs -o size=1g tmpfs")
         hosts[2].run(mount, *add, Step(mount.command.replace("disk2", "disk3")))
-        section = Section("backends", "Replace a disk")
+        section = Section("disks", "Replace a disk")
         hosts[0].run(*section.steps)
         write_kit(hosts[0])
         await_health(hosts[0], section)
