@@ -201,7 +201,7 @@ async fn open<P: Propose>(
                     Outcome::SessionOpened(session) => Ok(session),
                     Outcome::Rejected(Rejection::BootSuperseded) => Err(OpenSessionError::Superseded),
                     Outcome::Rejected(Rejection::NoSuchNode) => Err(OpenSessionError::NoSuchNode),
-                    other => Err(OpenSessionError::Unexpected(Box::new(other.into()))),
+                    other => Err(OpenSessionError::Unexpected(Box::new(other))),
                 };
             }
             Err(ProposeError::Shutdown) => return Err(OpenSessionError::Shutdown),

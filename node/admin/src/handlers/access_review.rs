@@ -33,7 +33,7 @@ impl AdminService {
             warnings::add(policy.warnings(has_user));
             paths.extend(policy.resource_paths().cloned());
         }
-        Ok(self.review_buckets(&paths).await?)
+        self.review_buckets(&paths).await
     }
 
     pub(crate) async fn review_memberships(&self, change: &UserChange) -> Result<(), Error> {

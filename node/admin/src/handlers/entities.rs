@@ -56,7 +56,7 @@ impl AdminService {
             require(&self.metadata.local(), Feature::Teams)?;
             let entity = change(&state)?;
             if entity.as_ref() == state.all.get(key) {
-                return Ok(state.describe(key)?);
+                return state.describe(key);
             }
             if let Some(entity) = &entity {
                 state.put(key, entity)?;
@@ -69,7 +69,7 @@ impl AdminService {
             }));
             let outcome = self.metadata.execute(command).await;
             match outcome? {
-                Outcome::Done => return Ok(state.describe(key)?),
+                Outcome::Done => return state.describe(key),
                 Outcome::Rejected(Rejection::Changed) => {}
                 Outcome::Rejected(Rejection::RecordTooLarge) => return Err(over_limit(128, "KiB in it")),
                 other => return Err(Error::Internal(format!("unexpected outcome {other:?}"))),

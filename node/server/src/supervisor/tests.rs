@@ -173,7 +173,7 @@ impl Test {
                 metrics: Metrics::detached(),
                 logs: None,
             };
-            run_with(process, receiver).await
+            Box::pin(run_with(process, receiver)).await
         });
         Self {
             signals,

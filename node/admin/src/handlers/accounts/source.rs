@@ -57,7 +57,7 @@ impl SourceBucket {
             Document::Tagging => self.add_stored(name, BucketDocumentKind::Tagging, text)?,
             Document::Policy => self.add_stored(name, BucketDocumentKind::Policy, text)?,
             Document::PublicAccessBlock => {
-                self.add_stored(name, BucketDocumentKind::PublicAccessBlock, text)?
+                self.add_stored(name, BucketDocumentKind::PublicAccessBlock, text)?;
             }
             Document::OwnershipControls => self.add_stored(name, BucketDocumentKind::Ownership, text)?,
             Document::Website if text.contains("<IndexDocument>") || text.contains("<RedirectAll") => {
