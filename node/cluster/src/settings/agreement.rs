@@ -25,10 +25,10 @@ use raft_types::records::SettingsRecord;
 use raft_types::{BackendName, Command, Digest, NodeId, Outcome, Rejection, SettingsVerdict};
 
 use crate::settings::buckets::{self, BucketsError};
-use crate::settings::role_stamps;
 use crate::settings::used_backends::{UnnamedBackends, dropped_early, unnamed};
 use crate::settings::users::in_batch;
 use crate::settings::validator::{InvalidSettings, SettingsValidator, validate_level, validate_prefixes};
+use crate::settings::{provider_only, role_stamps};
 
 /// Failure to read or change the cluster settings.
 #[derive(Debug, thiserror::Error)]
@@ -267,14 +267,17 @@ impl Agreement {
     }
 
     /// Like [`validate`](Self::validate), for settings from a file or a whole document. There, a missing key may be an
-    /// oversight, so dropping the backends of a class must not move its objects from providers onto the disks.
+    /// oversight, so dropping the backends of a class or a bucket must not move objects from providers onto the disks.
     pub fn validate_document(&self, new: &ClusterSettings) -> Result<(), SettingsError> {
         self.validate(new)?;
         let Ok((_, present)) = self.present() else {
             return Ok(());
         };
-        match super::provider_only::opened_to_disks(&present, new).first() {
-            Some(class) => Err(InvalidSettings::OpenedToDisks(*class).into()),
+        if let Some(class) = provider_only::opened_to_disks(&present, new).first() {
+            return Err(InvalidSettings::OpenedToDisks(*class).into());
+        }
+        match provider_only::bucket_opened_to_disks(&self.metadata.local(), &present, new)? {
+            Some(bucket) => Err(InvalidSettings::BucketOpenedToDisks(bucket).into()),
             None => Ok(()),
         }
     }

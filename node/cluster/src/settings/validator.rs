@@ -35,6 +35,13 @@ pub enum InvalidSettings {
          its `backends`, or run `holdfast admin backends use --all`"
     )]
     OpenedToDisks(StorageClass),
+    /// The bucket's objects would silently move onto the nodes' disks.
+    #[error(
+        "bucket {0} is limited to providers, and without its `backends` its objects would move onto the nodes' disks; \
+         copy its entry in `buckets` from `holdfast admin cluster settings show`. To use the disks too, list them in \
+         its `backends`"
+    )]
+    BucketOpenedToDisks(BucketName),
     /// A new lifecycle rule would apply to more than one bucket.
     #[error(
         "lifecycle.rules[{0}].prefix has no slash, so it would expire every bucket whose name starts with it; write \

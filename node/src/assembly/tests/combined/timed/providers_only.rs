@@ -240,3 +240,49 @@ fn slow_objects_move_onto_the_disks_only_if_the_settings_name_them() {
         assert_eq!(world.get("/data/old").status, 200);
     });
 }
+
+#[test]
+fn slow_a_bucket_moves_onto_the_disks_only_if_its_entry_names_them() {
+    sim::run(8, || {
+        let (mut world, _providers) = start();
+        let all = [DISKS, PROVIDERS].concat();
+        let entry =
+            |name: &str, backends: &[&str]| json!({"name": name, "limits_only": true, "backends": backends});
+        world.send("PUT /empty", &[], b"").ok();
+
+        // The class still keeps the bucket off the disks.
+        world.config["buckets"] = json!([entry("data", &PROVIDERS)]);
+        world.reload();
+        world.config["buckets"] = json!([]);
+        world.reload();
+
+        world.config["storage_classes"] = json!([{"name": "STANDARD", "backends": all}]);
+        world.config["buckets"] = json!([entry("data", &PROVIDERS), entry("empty", &PROVIDERS)]);
+        world.reload();
+        for buckets in [
+            json!([]),
+            json!([{"name": "data", "limits_only": true, "quota_bytes": "1GiB"}]),
+        ] {
+            world.config["buckets"] = buckets;
+            let file = world.write_config();
+            let apply = format!("cluster settings apply {} --yes", file.display());
+            let refusals = [
+                world.try_admin_at(0, &apply).unwrap_err(),
+                world.node().refused_reload(&file),
+            ];
+            for refusal in refusals {
+                assert!(
+                    refusal.contains("bucket data is limited to providers"),
+                    "{refusal}"
+                );
+            }
+        }
+
+        // The empty bucket has nothing to move.
+        world.config["buckets"] = json!([entry("data", &all)]);
+        world.reload();
+        world.config["buckets"] = json!([]);
+        world.reload();
+        assert_eq!(world.get("/data/old").status, 200);
+    });
+}
