@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use api_s3::port::Operation;
 use api_s3::s3::{ErrorCode, RequestObserver, RequestRecord};
 use node_common::Billing;
 use parking_lot::Mutex;
@@ -41,6 +42,18 @@ impl RequestObserver for Counting {
     }
 }
 
+/// The kind of request under which usage reports count a call.
+fn resource_of(method: &str, operation: Option<Operation>) -> Resource {
+    match (method, operation) {
+        ("DELETE", _) | (_, Some(Operation::DeleteObjects)) => Resource::Delete,
+        ("HEAD", _) => Resource::Head,
+        ("GET", Some(Operation::GetBucketChanges)) => Resource::List,
+        ("GET", Some(operation)) if operation.name().starts_with("List") => Resource::List,
+        ("GET", _) => Resource::Get,
+        _ => Resource::Put,
+    }
+}
+
 impl ClientUsage {
     /// An observer that counts each authenticated request and passes it on to `next`.
     pub fn counting(self: &Arc<Self>, next: Arc<dyn RequestObserver>) -> Arc<dyn RequestObserver> {
@@ -50,16 +63,7 @@ impl ClientUsage {
     fn count(&self, record: &RequestRecord) {
         self.activity.count(record);
         let Some(user) = &record.user else { return };
-        let resource = match (
-            record.method.as_str(),
-            record.operation.map(|operation| operation.name()),
-        ) {
-            ("DELETE", _) | (_, Some("DeleteObjects")) => Resource::Delete,
-            ("HEAD", _) => Resource::Head,
-            ("GET", Some(name)) if name.starts_with("List") => Resource::List,
-            ("GET", _) => Resource::Get,
-            _ => Resource::Put,
-        };
+        let resource = resource_of(record.method.as_str(), record.operation);
         let mut counts = Counts {
             egress: record.bytes_out,
             ingress: record.bytes_in,
@@ -155,4 +159,21 @@ fn of_existing_buckets(
         }
     }
     Ok(merged)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reading_a_change_feed_counts_as_a_listing() {
+        for (operation, expected) in [
+            (Operation::GetBucketChanges, Resource::List),
+            (Operation::ListenBucketNotification, Resource::List),
+            (Operation::ListObjectsV2, Resource::List),
+            (Operation::GetObject, Resource::Get),
+        ] {
+            assert_eq!(resource_of("GET", Some(operation)), expected, "{operation:?}");
+        }
+    }
 }
