@@ -81,6 +81,11 @@ struct Members<'a> {
 
 impl<'a> Members<'a> {
     fn explains(&self, symptom: &Reported<'_>) -> bool {
+        if symptom.code == Code::BackendUnusable.name() && !symptom.backends.is_empty() {
+            // Several nodes or providers may be down, so each backend can have another cause.
+            let is_explained = |name: &String| self.causes.iter().any(|cause| cause.makes_unusable(name));
+            return symptom.backends.iter().all(is_explained);
+        }
         self.causes.iter().any(|cause| cause.explains(symptom))
     }
 
@@ -165,6 +170,14 @@ impl<'a> Reported<'a> {
         super::concerns(self.subject, self.backends, name)
     }
 
+    fn makes_unusable(&self, backend: &str) -> bool {
+        let is_fault = matches!(
+            Code::named(self.code),
+            Some(Code::PeerUnreachable | Code::BackendNotAttached | Code::DiskFaulty | Code::ProviderFailing)
+        );
+        is_fault && self.concerns(backend)
+    }
+
     fn explains(&self, symptom: &Reported<'_>) -> bool {
         let Some((cause, effect)) = Code::named(self.code).zip(Code::named(symptom.code)) else {
             return false;
@@ -181,11 +194,8 @@ impl<'a> Reported<'a> {
         let is_full = matches!(cause, Code::DiskFull | Code::QuotaFull | Code::ClassFull);
         match effect {
             Code::ProviderFailing => cause == Code::BackendNotAttached && symptom.concerns(self.subject),
-            Code::BackendUnusable => {
-                let names = symptom.backends;
-                let is_named = !names.is_empty() && names.iter().all(|name| self.concerns(name));
-                cause == Code::PeerUnreachable || (is_down && cause != effect && is_named)
-            }
+            // It lists no backends, so it is from release 0.7.0.
+            Code::BackendUnusable => cause == Code::PeerUnreachable,
             Code::BudgetTooLow | Code::BudgetForecast | Code::ProviderUnchecked => {
                 cause == Code::BudgetSpent && self.subject == symptom.subject
             }
@@ -291,6 +301,24 @@ mod tests {
             covering(found(Code::BackendUnusable, "b", "", ": one, two"), &names),
         ]);
         assert_eq!(outline(&groups), ["faulty<a: one", "b: one, two<"]);
+    }
+
+    #[test]
+    fn unreachable_nodes_explain_only_their_disks() {
+        let names = ["b", "c", "cloud"].map(str::to_owned);
+        let grouped = |unusable: usize| {
+            outline(&by_cause([
+                covering(found(Code::PeerUnreachable, "b", "", ":down"), &names[..1]),
+                covering(found(Code::PeerUnreachable, "c", "", ":down"), &names[1..2]),
+                covering(
+                    found(Code::BackendUnusable, "a", "", ":unusable"),
+                    &names[..unusable],
+                ),
+                found(Code::UnderReplicated, "", "", "few"),
+            ]))
+        };
+        assert_eq!(grouped(2), ["bc:down<a:unusable,few"]);
+        assert_eq!(grouped(3), ["bc:down<", "a:unusable<", "few<"]);
     }
 
     #[test]

@@ -180,7 +180,11 @@ impl Backends {
 
     fn problem_of(&self, attached: &AttachedBackend) -> Option<String> {
         let condition = self.condition(attached.id);
+        let succeeded_at = attached.circuit.succeeded_at();
         let provider = attached.provider.lock();
+        let has_failed_check = provider
+            .check_failed_at
+            .is_some_and(|failed_at| failed_at > succeeded_at);
         if condition.refuses_key {
             Some(refuses_reads(provider.read_error.as_ref()))
         } else if condition.refuses_writes {
@@ -188,6 +192,8 @@ impl Backends {
             Some(describe("refuses writes", provider.refusal.as_ref(), advice))
         } else if let Some(response) = provider.read_error.as_ref().filter(|_| !condition.is_reachable()) {
             Some(describe("fails reads", Some(response), CHECK_PROVIDER))
+        } else if has_failed_check && !condition.is_reachable() {
+            Some(describe("does not respond", None, CHECK_PROVIDER))
         } else if let Some(response) = provider.repeated_write_error() {
             Some(describe("fails writes", Some(response), CHECK_PROVIDER))
         } else {

@@ -50,6 +50,16 @@ async fn slow_provider_ranks_last_but_costs_no_replica() {
 }
 
 #[tokio::test]
+async fn provider_without_a_response_is_named() {
+    let world = with_provider(2).await;
+    world.take_down(0).await;
+    assert_named(&world, "does not respond");
+    world.bring_up(0).await;
+    assert_eq!(world.attached.provider_problem(), None);
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn provider_with_late_reads_is_named() {
     let world = world(1, 1, 1).await;
     world.change_policy(|policy| policy.backends[0].is_provider = true);
