@@ -286,6 +286,13 @@ impl Lifecycle for RunningNode {
             }
             match agreed {
                 Ok(Agreed::Own) => Ok(()),
+                // No edit of a whole file removes this difference.
+                Ok(Agreed::Others(present)) if !settings.file.is_managed() && !present.credentials.is_empty() => {
+                    let why = "the cluster settings hold provider credentials, which override those in this file; once \
+                     every node's file has them and lacks cluster.settings_file, delete them with `holdfast admin \
+                     cluster settings edit`, and reload";
+                    Err(ReconfigureError(why.to_owned()))
+                }
                 Ok(Agreed::Others(_)) => {
                     let why = "the cluster settings differ from this file and stay in effect; bring the file up to date \
                      (`holdfast admin status` lists the differences), reload, and then repeat your edit";

@@ -226,7 +226,23 @@ fn drift(present: &ClusterSettings, file: &ClusterSettings) -> Result<Vec<Drift>
     let file = partial.as_ref().unwrap_or(file);
     let mut changes = present.changes_to(file)?;
     changes.retain(|change| !v0_6::is_implied(&change.key, present, file));
+    if partial.is_none() && !present.credentials.is_empty() {
+        mark_node_keys(&mut changes, file);
+    }
     Ok(changes.into_iter().map(as_drift).collect())
+}
+
+/// A whole file's provider credentials are node keys. Its settings lack them, although the file sets them.
+fn mark_node_keys(changes: &mut [SettingChange], file: &ClusterSettings) {
+    let whole = file.with_credentials_of(file);
+    let given = whole
+        .and_then(|whole| file.changes_to(&whole))
+        .unwrap_or_default();
+    for change in changes {
+        if given.iter().any(|node_key| node_key.key == change.key) {
+            change.after = Some("set as a node key".to_owned());
+        }
+    }
 }
 
 /// Compares each top-level key on its own, for `keys` that are invalid together with the settings.
@@ -302,6 +318,23 @@ impl BackgroundTask for KeepAdopted {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn credentials_of_a_whole_file_are_not_reported_as_unset() {
+        let settings = |more: &str| {
+            let backend = format!("name: p1, endpoint: 'https://s3.test', bucket: b{more}");
+            ClusterSettings::read(&format!("backends: [{{{backend}}}]\n")).unwrap()
+        };
+        let present = settings(", access_key_id: ID, secret_access_key: secret");
+        let mut file = settings("");
+        file.file = Arc::new(node_config::FileSource {
+            cluster_keys: present.to_json().unwrap(),
+            ..node_config::FileSource::default()
+        });
+        let found = drift(&present, &file).unwrap();
+        let key = found.iter().find(|one| one.key == "backends[p1].access_key_id");
+        assert_eq!(key.unwrap().file.as_deref(), Some("set as a node key"));
+    }
 
     #[test]
     fn a_spelled_out_default_is_no_drift() {
