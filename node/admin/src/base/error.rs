@@ -56,6 +56,21 @@ impl Error {
         Self::LimitExceeded(format!("{fact}, which is the limit; {remedy}"))
     }
 
+    /// For an enum field that is unset, or has a value of a later release. The values of `E` count up from 1.
+    pub(crate) fn invalid_enum<E: TryFrom<i32>>(
+        field: &str,
+        number: i32,
+        name: fn(&E) -> &'static str,
+    ) -> Self {
+        let values = (1..=i32::MAX).map_while(|known| E::try_from(known).ok());
+        let names: Vec<_> = values.map(|value| name(&value)).collect();
+        let fact = match number {
+            0 => format!("the field `{field}` is missing"),
+            _ => format!("this release does not support the value {number} of `{field}`"),
+        };
+        Self::Invalid(format!("{fact}; set it to one of {}", names.join(", ")))
+    }
+
     /// The error behind a status from this process, if it says more than the status code.
     pub(crate) fn cause_of(status: &Status) -> Option<&Self> {
         status.source()?.downcast_ref()

@@ -51,8 +51,10 @@ impl AdminService {
             BackendAction::Remove => self.remove(&named?).await,
             BackendAction::Fence => self.fence(&named?).await,
             BackendAction::Abandon => self.abandon(&named?).await,
-            BackendAction::Unknown => Err(Error::Invalid(
-                "this release does not support the requested action".to_owned(),
+            BackendAction::Unknown => Err(Error::invalid_enum(
+                "action",
+                request.action,
+                BackendAction::as_str_name,
             )),
         }?;
         audit!(WARN, "admin.backend", %admin, backend = name, ?action, "admin changed a backend");

@@ -73,6 +73,11 @@ impl AdminService {
         request: ControlJobRequest,
     ) -> Result<(), Error> {
         let action = request.action();
+        let number = request.action;
+        let invalid_action = move || Error::invalid_enum("action", number, JobAction::as_str_name);
+        if action == JobAction::Unknown {
+            return Err(invalid_action());
+        }
         let name = request.job;
         let row = name.clone();
         let is_paused = self
@@ -136,11 +141,7 @@ impl AdminService {
                 return Err(Error::Refused(format!("job {name} is paused: resume it first")));
             }
             (JobAction::Run, false) => JobChange::Run,
-            (JobAction::Unknown, _) => {
-                return Err(Error::Invalid(
-                    "this release does not support the requested action".to_owned(),
-                ));
-            }
+            (JobAction::Unknown, _) => return Err(invalid_action()),
         };
         let verb = change.variant_name();
         let executed = self.metadata.execute(job.control(change)).await;

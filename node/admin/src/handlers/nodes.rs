@@ -28,11 +28,7 @@ impl AdminService {
             Vote::Automatic => (VoteWish::Automatic, None),
             Vote::Voter => (VoteWish::Voter, Some(MemberRole::Voter)),
             Vote::Learner => (VoteWish::Learner, Some(MemberRole::Learner)),
-            Vote::Unknown => {
-                return Err(Error::Invalid(
-                    "this release does not support the requested vote setting".to_owned(),
-                ));
-            }
+            Vote::Unknown => return Err(Error::invalid_enum("vote", request.vote, Vote::as_str_name)),
         };
         let node = self.named(&request.node).await?;
         if vote == VoteWish::Learner {

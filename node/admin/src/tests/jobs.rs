@@ -49,6 +49,19 @@ async fn assert_held(world: &World, reason: &str) {
 }
 
 #[tokio::test]
+async fn a_missing_action_is_named() {
+    let world = World::new().await;
+    for name in ["scrub", node_cluster::backup::position::JOB] {
+        let error = control(&world, name, JobAction::Unknown).await.unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "the field `action` is missing; set it to one of JOB_ACTION_PAUSE, JOB_ACTION_RESUME, JOB_ACTION_RUN"
+        );
+    }
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn garbage_says_at_each_step_why_it_waits() {
     let mut world = World::new().await;
     world.put("k", &bytes(1, 100)).await.unwrap();
