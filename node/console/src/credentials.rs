@@ -74,7 +74,7 @@ pub(crate) async fn temporary(context: &ConsoleContext<'_>) -> Result<Done, Prob
         secret: session.credential.secret.expose(),
         token: Some(session.token.expose()),
     };
-    audit!(INFO, "console.temporary_credentials", user = %context.caller.user(), person = ?session.name, login = %context.caller.access_key(), access_key = key.id, "console issued temporary credentials");
+    audit!(INFO, "console.temporary_credentials", user = %context.caller.user(), person = session.name.as_str(), login = %context.caller.access_key(), access_key = key.id, "console issued temporary credentials");
     let note = format!(
         "They work until {}, even if you log out.",
         moment(session.expires.0)

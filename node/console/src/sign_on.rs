@@ -154,11 +154,11 @@ impl Console {
                 let token = self.sign_on_token(&session)?;
                 let age = Duration::from_millis(session.expires.0.saturating_sub(SystemClock.now().0));
                 let reply = self.with_cookie(continue_page(&next)?, client, &SESSION, &token, age)?;
-                audit!(INFO, "console.login", client = %client.address, login = %session.credential.access_key, issuer = pending.issuer, user = %session.credential.user, person = ?session.name, "console login");
+                audit!(INFO, "console.login", client = %client.address, login = %session.credential.access_key, issuer = pending.issuer, user = %session.credential.user, person = session.name.as_str(), "console login");
                 reply
             }
             Err(problem) => {
-                audit!(WARN, "console.login_failed", client = %client.address, issuer = pending.issuer, reason = ?problem.message, "console login failed");
+                audit!(WARN, "console.login_failed", client = %client.address, issuer = pending.issuer, reason = problem.message.as_str(), "console login failed");
                 self.login_page(&next, Some(&problem)).await
             }
         };

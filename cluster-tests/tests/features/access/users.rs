@@ -7,8 +7,10 @@ use cluster_tests::admin::{Said, admin, admin_at};
 use cluster_tests::node::binary;
 use cluster_tests::{Client, Cluster, tools, wait};
 use http::Method;
+use serde_json::json;
 
 use crate::operations::admin_api::TOKEN;
+use crate::operations::telemetry::logged;
 
 fn run(cluster: &Cluster, line: &str) -> Said {
     admin_at(cluster.node(0).data_dir(), &line.split(' ').collect::<Vec<_>>())
@@ -270,6 +272,11 @@ async fn roles_apply_to_certificates_and_to_access_keys_over_http() {
             "401"
         );
     }
+    logged(
+        cluster.node(0),
+        json!({"audit": "admin.denied", "call": "ControlJob"}),
+    )
+    .await;
     assert_eq!(
         http(
             &key(&cluster, "create http-admin --allow read"),

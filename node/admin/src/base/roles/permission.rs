@@ -191,7 +191,7 @@ impl Permission {
     }
 
     fn refuse(self, admin: &AdminCaller, why: &str) -> Result<(), Error> {
-        audit!(WARN, "admin.denied", %admin, call = ?self.name, "admin call refused: {why}");
+        audit!(WARN, "admin.denied", %admin, call = self.name, "admin call refused: {why}");
         Err(Error::Refused(why.to_owned()))
     }
 
@@ -204,7 +204,7 @@ impl Permission {
             Refusal::Key | Refusal::KeyWhileProtected => "an access key",
         };
         let what = refusal.with_condition(self.name);
-        audit!(WARN, "admin.denied", %admin, call = ?what, "admin call refused for {cause}");
+        audit!(WARN, "admin.denied", %admin, call = what.as_str(), "admin call refused for {cause}");
         Err(Error::Refused(refusal.explain(self.name)))
     }
 }
