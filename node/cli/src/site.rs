@@ -161,7 +161,7 @@ impl SiteCommand {
                 let status = client.get_site(options).await?.into_inner();
                 form.write(&status, show)?;
                 let healthy = status.problems.is_empty().then_some(());
-                return healthy.ok_or_else(|| AdminError::other("the site pair has problems"));
+                return healthy.ok_or_else(|| AdminError::other(failure_of(&status)));
             }
             Self::Demote {
                 force,
@@ -249,6 +249,14 @@ fn read(path: &Path) -> Result<String, AdminError> {
         .map_err(|error| AdminError::Other(format!("cannot read {}: {error}", path.display())))
 }
 
+fn failure_of(status: &SiteStatus) -> &'static str {
+    if status.other_endpoint.is_empty() {
+        "there is no site pair to check"
+    } else {
+        "the site pair has problems"
+    }
+}
+
 fn show(status: &SiteStatus) -> String {
     let mut lines = vec![format!("this site:  {}", status.role)];
     if !status.other_endpoint.is_empty() {
@@ -281,6 +289,19 @@ fn show(status: &SiteStatus) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_pair_has_problems() {
+        let paired = SiteStatus {
+            other_endpoint: "https://other.test".to_owned(),
+            ..SiteStatus::default()
+        };
+        assert_eq!(failure_of(&paired), "the site pair has problems");
+        assert_eq!(
+            failure_of(&SiteStatus::default()),
+            "there is no site pair to check"
+        );
+    }
 
     #[test]
     fn only_a_sender_shows_comparisons() {
