@@ -12,6 +12,7 @@ mod automation;
 mod budget;
 mod cipher_time;
 mod classes;
+pub mod dates;
 mod failure;
 pub mod findings;
 pub mod human;

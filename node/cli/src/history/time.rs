@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
+use node_common::dates;
 use node_config::parse_duration;
 
 pub(super) fn parse_millis(text: &str) -> Result<u64, &'static str> {
@@ -23,8 +24,8 @@ pub(super) fn parse_time(text: &str) -> Result<u64, &'static str> {
         Offset::UTC.to_timestamp(civil.parse::<DateTime>().ok()?).ok()
     };
     let time = text.parse::<Timestamp>().ok().or_else(in_utc);
-    time.and_then(|time| u64::try_from(time.as_millisecond()).ok())
-        .ok_or("expected an age such as 90m or 2d, or a date such as 2026-12-30T10:15:00Z")
+    let expected = "expected an age such as 90m or 2d, or a date such as 2026-12-30T10:15:00Z";
+    dates::to_millis(text, time, expected)
 }
 
 /// A time as one word that [`parse_time`] reads.
@@ -37,6 +38,19 @@ pub(super) fn argument(millis: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_date_out_of_range_gets_the_range() {
+        for text in [
+            "9999-12-31T23:59:59Z",
+            "9999-12-31",
+            "1969-07-20",
+            "1970-01-01T00:00+02:00",
+        ] {
+            assert!(parse_time(text).unwrap_err().contains("between 1970"), "{text}");
+        }
+        assert!(parse_time("2026-13-01").unwrap_err().starts_with("expected"));
+    }
 
     #[test]
     fn reads_ages_and_printed_dates() {
