@@ -65,6 +65,8 @@ pub fn operation(request: &RequestHead) -> &'static str {
         "GET" if has("list-type") => "ListObjectsV2",
         "GET" if has("versions") => "ListObjectVersions",
         "GET" if has("versioning") => "GetBucketVersioning",
+        "GET" if has("publicAccessBlock") => "GetPublicAccessBlock",
+        "GET" if has("ownershipControls") => "GetBucketOwnershipControls",
         "GET" => "GetObject",
         "HEAD" => "HeadObject",
         "PUT" if request.headers.contains_key("x-amz-copy-source") => "CopyObject",
