@@ -1,7 +1,8 @@
 # `make help` prints the ## comment of each target, under the ##@ heading above it.
 #
 # Every target installs the system packages it needs (see deploy/install-build-deps), so a fresh Debian machine needs
-# only rustup's stable toolchain. With micromamba on PATH, RocksDB is downloaded instead of compiled.
+# only Rust 1.100 to build. CONTRIBUTING.md lists what the tests and checks also need. With micromamba on PATH, a
+# missing Python is downloaded, and RocksDB is downloaded instead of compiled.
 
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/holdfast
 export CARGO_TARGET_DIR ?= $(CACHE)/target
@@ -99,7 +100,7 @@ fix: build-deps ## Apply formatting and lint fixes, and regenerate the reference
 .PHONY: book
 book: ## Build the manual and the developers' book, and fail on warnings and dead links
 	@HOLDFAST_TOOLS="$(CACHE)/tools" deploy/install-build-deps book
-	PATH="$(CACHE)/tools/mdbook/bin:$$PATH" python3 .ci/build_book.py "$(CARGO_TARGET_DIR)/book"
+	PATH="$(CACHE)/tools/mdbook/bin:$$PATH" .ci/python .ci/build_book.py "$(CARGO_TARGET_DIR)/book"
 
 # Takes the README's screenshot of the console, after five minutes of load on a demo cluster.
 .PHONY: screenshot

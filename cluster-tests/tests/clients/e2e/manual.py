@@ -15,11 +15,11 @@ class Step(NamedTuple):
     command: str
     sample: str = ""
 
-    def fill(self, placeholder: str, value: str) -> "Step":
+    def fill(self, placeholder: str, value: str) -> Step:
         assert placeholder in self.command, f"{self.command!r} lacks {placeholder!r}"
         return self._replace(command=self.command.replace(placeholder, value, 1))
 
-    def without(self, start: str) -> "Step":
+    def without(self, start: str) -> Step:
         """Drops a line of the sample that depends on timing, or on a state that the test does not set up."""
         return self._replace(sample=re.sub(rf"(?m)^{re.escape(start)}.*", "", self.sample))
 
