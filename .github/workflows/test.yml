@@ -39,6 +39,8 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - uses: mamba-org/setup-micromamba@v2
         with: {micromamba-binary-path: /usr/local/bin/micromamba, init-shell: none}
+      - uses: actions/setup-node@v5
+        with: {node-version: 26}
       - uses: actions/cache@v4
         with:
           path: |
@@ -66,6 +68,20 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - uses: mamba-org/setup-micromamba@v2
         with: {micromamba-binary-path: /usr/local/bin/micromamba, init-shell: none}
+      - uses: actions/setup-node@v5
+        with: {node-version: 26}
+      - uses: actions/setup-java@v5
+        with: {distribution: temurin, java-version: 25}
+      - name: Install Maven 3.10 with Debian's older Maven
+        if: matrix.target == 'test-all'
+        working-directory: /tmp
+        env: {MAVEN_VERSION: 3.10.3}
+        run: |
+          apt-get update -qq
+          apt-get install -y -qq --no-install-recommends maven
+          mvn --batch-mode --quiet --strict-checksums org.apache.maven.plugins:maven-dependency-plugin:3.11.0:unpack \
+            -DoutputDirectory=/opt -Dartifact="org.apache.maven:apache-maven:$MAVEN_VERSION:tar.gz:bin"
+          echo "/opt/apache-maven-$MAVEN_VERSION/bin" >> "$GITHUB_PATH"
       - uses: actions/cache/restore@v4
         with:
           path: |
