@@ -37,7 +37,7 @@ jobs:
           - {arch: arm64, runner: ubuntu-24.04-arm}
     runs-on: ${{ matrix.runner }}
     # The binary needs a glibc at least as new as the one that it was built with.
-    container: rust:1-bookworm
+    container: rust:1.100-bookworm
     env:
       ARCH: ${{ matrix.arch }}
       CARGO_TARGET_DIR: /tmp/target

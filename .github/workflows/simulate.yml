@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 180
     # The simulated disks are in shared memory.
     container:
-      image: rust:1-bookworm
+      image: rust:1.100-bookworm
       options: --init --shm-size 6g
     steps:
       - uses: actions/checkout@v5

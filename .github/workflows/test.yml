@@ -19,7 +19,7 @@ defaults:
 
 env:
   # Warnings are errors, so the lints of a newer toolchain could fail an unchanged commit.
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
   # Incremental build data would not fit in the cache.
   CARGO_INCREMENTAL: "0"
   # A test whose program is missing fails instead of being skipped.
@@ -31,7 +31,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The tests install Debian packages, mount FUSE file systems and create namespaces.
     container:
-      image: rust:1-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --shm-size 6g
     steps:
       - uses: actions/checkout@v5
@@ -59,7 +59,7 @@ jobs:
         target: [test-all, test-upgrade]
     runs-on: ubuntu-24.04
     container:
-      image: rust:1-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --shm-size 6g
     steps:
       # The upgrade test builds an earlier commit.

@@ -23,7 +23,7 @@ jobs:
     timeout-minutes: 240
     # Power cuts need FUSE, and the simulated disks are in shared memory.
     container:
-      image: rust:1-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --shm-size 6g
     env:
       CARGO_TARGET_DIR: /tmp/target
