@@ -183,7 +183,7 @@ def delta_lake():
 
     def ids(version):
         table = DeltaTable("s3://one/table", version=version, storage_options=options(1))
-        return sorted(table.to_pyarrow_table()["id"].to_pylist())
+        return sorted(table.to_pyarrow_table(engine="datafusion")["id"].to_pylist())
 
     table = DeltaTable.create("s3://one/table", schema, storage_options=options(0))
     with ThreadPoolExecutor(writers) as pool:
