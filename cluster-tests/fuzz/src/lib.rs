@@ -24,6 +24,11 @@ pub const SECRET: &str = "secret";
 /// The time of the signatures in the seeds.
 pub const NOW: jiff::Timestamp = jiff::Timestamp::constant(1_369_353_600, 0);
 
+/// [`NOW`], as the server's clock shows it.
+pub fn server_time() -> std::time::SystemTime {
+    std::time::UNIX_EPOCH + NOW.as_duration().unsigned_abs()
+}
+
 /// The hash pool and memory budget of all bodies.
 pub static BODIES: LazyLock<BodyResources> =
     LazyLock::new(|| BodyResources::new(&BodyConfig::default()).expect("hash threads"));

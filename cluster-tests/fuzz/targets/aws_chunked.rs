@@ -5,7 +5,7 @@
 use api_s3::port::{Digests, SecretKey};
 use api_s3::s3::auth::{AuthConfig, PayloadMode, SigningKeys, parse};
 use api_s3::s3::body::{BodyKind, BodySpec};
-use cluster_tests_fuzz::{BODIES, NOW, RUNTIME, SECRET, frames, head, read, split};
+use cluster_tests_fuzz::{BODIES, NOW, RUNTIME, SECRET, frames, head, read, server_time, split};
 use cluster_tests_kit::sigv4::Signer;
 use http::request::Parts;
 
@@ -29,7 +29,7 @@ fn payload_mode(parts: &Parts) -> Option<PayloadMode> {
     let declared = parts.headers.get("x-amz-content-sha256")?.to_str().ok()?;
     let mut signed = head(b"PUT /\nhost:localhost")?;
     Signer::new("key", SECRET, "us-east-1", NOW).sign("PUT", "/", &mut signed.headers, declared);
-    let auth = parse(&signed, &AuthConfig::default(), NOW.into()).ok()?;
+    let auth = parse(&signed, &AuthConfig::default(), server_time()).ok()?;
     let verified = auth.verify(Some(&SecretKey::new(SECRET.to_owned())), &SigningKeys::new());
     Some(verified.ok()?.payload)
 }

@@ -64,7 +64,10 @@ pub fn run(options: &DaemonOptions) -> u8 {
         }
         (Ok(daemon), Err(_)) => {
             // Nobody is there to use it.
-            daemon.unmount(options);
+            unmount(options);
+            remove_socket(options);
+            // Dropping the session would wait for its end.
+            std::mem::forget(daemon);
             1
         }
         (Err(_), _) => 1,
@@ -104,7 +107,7 @@ impl Daemon {
         // The mount would fail too, without saying what is missing.
         open_device().map_err(|error| unavailable(FUSE_DEVICE, &error))?;
         let fuse = FuseVolume::new(Arc::clone(&volume), delays);
-        let session = fuser::spawn_mount2(fuse, &options.mountpoint, &config())
+        let session = fuser::spawn_mount(fuse, &options.mountpoint, &config())
             .map_err(|error| unavailable("mounting", &error))?;
         server
             .start(volume, sender.clone())
@@ -116,48 +119,44 @@ impl Daemon {
         })
     }
 
-    fn serve(mut self, options: &DaemonOptions) {
+    fn serve(self, options: &DaemonOptions) {
         if options.lifetime == Lifetime::StandardInput {
             watch_standard_input(self.sender.clone());
         }
-        self.watch_session();
+        watch_session(self.session, self.sender.clone());
         match self.events.recv() {
             // Unmounted from outside: only the socket is left.
-            Ok(Event::SessionEnded) => self.leave(options),
-            Ok(Event::Unmount | Event::ParentGone) | Err(_) => self.unmount(options),
+            Ok(Event::SessionEnded) => {}
+            Ok(Event::Unmount | Event::ParentGone) | Err(_) => unmount(options),
         }
+        remove_socket(options);
     }
+}
 
-    /// Lets the end of the session be an event.
-    fn watch_session(&mut self) {
-        let events = self.sender.clone();
-        let guard = std::mem::replace(&mut self.session.guard, thread::spawn(|| Ok(())));
-        thread::spawn(move || {
-            if let Ok(Err(error)) = guard.join() {
-                eprintln!("{BINARY_NAME}: the session ended: {error}");
-            }
-            let _ = events.send(Event::SessionEnded);
-        });
-    }
-
-    /// Detaches the mount, busy or not. What is open in it gets errors when the process ends, which
-    /// it does right after this.
-    fn unmount(self, options: &DaemonOptions) {
-        if let Err(error) = rustix::mount::unmount(&options.mountpoint, UnmountFlags::DETACH) {
-            eprintln!(
-                "{BINARY_NAME}: {} cannot be unmounted: {error}",
-                options.mountpoint.display()
-            );
+/// Reports the end of the session as an event.
+fn watch_session(session: BackgroundSession, events: Sender<Event>) {
+    thread::spawn(move || {
+        if let Err(error) = session.join() {
+            eprintln!("{BINARY_NAME}: the session ended: {error}");
         }
-        self.leave(options);
-    }
+        let _ = events.send(Event::SessionEnded);
+    });
+}
 
-    fn leave(self, options: &DaemonOptions) {
-        // Somebody may have removed it already, which is what is wanted.
-        let _ = std::fs::remove_file(&options.control);
-        // Dropping the session would unmount a second time, whatever lies there by then.
-        std::mem::forget(self.session);
+/// Detaches the mount, busy or not. What is open in it gets errors when the process ends, which
+/// it does right after this.
+fn unmount(options: &DaemonOptions) {
+    if let Err(error) = rustix::mount::unmount(&options.mountpoint, UnmountFlags::DETACH) {
+        eprintln!(
+            "{BINARY_NAME}: {} cannot be unmounted: {error}",
+            options.mountpoint.display()
+        );
     }
+}
+
+fn remove_socket(options: &DaemonOptions) {
+    // It may have been removed already.
+    let _ = std::fs::remove_file(&options.control);
 }
 
 fn open_device() -> io::Result<()> {

@@ -10,19 +10,19 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use fuser::{
-    AccessFlags, BsdFileFlags, Errno, FileHandle, Filesystem, FopenFlags, Generation, INodeNo, InitFlags,
-    KernelConfig, LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
-    ReplyEmpty, ReplyEntry, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    AccessFlags, Errno, FallocateFlags, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
+    InitFlags, KernelConfig, LockOwner, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate,
+    ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite,
+    Request, SecurityContext, SetAttr, Whence, WriteFlags,
 };
-use rustix::fs::{FileType as Kind, RawMode};
 
 use crate::delay::DelayLine;
 use crate::state::{self, AttrChange, Ownership, Replace, Seek, Special, SpecialKind};
 use crate::sync::{Progress, SyncRequest, SyncScope};
-use crate::translate::{fallocate_mode, file_attr, file_type, moment, number, owed_sync, owner, permissions};
+use crate::translate::{fallocate_mode, file_attr, file_type, moment, number, owed_sync, ownership};
 use crate::volume::{Attr, NewNode, Volume};
 
 /// How long the kernel may believe a name or an attribute.
@@ -107,27 +107,18 @@ impl Filesystem for FuseVolume {
         &self,
         _request: &Request,
         ino: INodeNo,
-        mode: Option<u32>,
-        uid: Option<u32>,
-        gid: Option<u32>,
-        size: Option<u64>,
-        atime: Option<TimeOrNow>,
-        mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
+        changes: SetAttr,
         _handle: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<BsdFileFlags>,
+        _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
         let change = AttrChange {
-            mode: mode.map(permissions),
-            uid,
-            gid,
-            size,
-            atime: atime.map(moment),
-            mtime: mtime.map(moment),
+            mode: changes.mode.map(|mode| mode.bits()),
+            uid: changes.uid,
+            gid: changes.gid,
+            size: changes.size,
+            atime: changes.atime.map(moment),
+            mtime: changes.mtime.map(moment),
         };
         attributes(self.volume.set_attr(ino.0, &change), reply);
     }
@@ -141,41 +132,61 @@ impl Filesystem for FuseVolume {
 
     fn mknod(
         &self,
-        request: &Request,
+        _request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _umask: u32,
+        kind: FileType,
+        mode: Mode,
+        _umask: Mode,
         device: u32,
+        owner: Owner,
+        _contexts: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         let special = |kind| NewNode::Special(Special { kind, device });
-        let node = match Kind::from_raw_mode(mode as RawMode) {
-            Kind::RegularFile => NewNode::File,
-            Kind::Fifo => special(SpecialKind::Pipe),
-            Kind::Socket => special(SpecialKind::Socket),
-            Kind::CharacterDevice => special(SpecialKind::CharDevice),
-            Kind::BlockDevice => special(SpecialKind::BlockDevice),
+        let node = match kind {
+            FileType::RegularFile => NewNode::File,
+            FileType::NamedPipe => special(SpecialKind::Pipe),
+            FileType::Socket => special(SpecialKind::Socket),
+            FileType::CharDevice => special(SpecialKind::CharDevice),
+            FileType::BlockDevice => special(SpecialKind::BlockDevice),
             _ => return reply.error(Errno::EINVAL),
         };
-        self.make(parent, name, node, owner(request, mode), reply);
+        self.make(parent, name, node, ownership(owner, mode), reply);
     }
 
     fn mkdir(
         &self,
-        request: &Request,
+        _request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _umask: u32,
+        mode: Mode,
+        _umask: Mode,
+        owner: Owner,
+        _contexts: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
-        self.make(parent, name, NewNode::Directory, owner(request, mode), reply);
+        self.make(parent, name, NewNode::Directory, ownership(owner, mode), reply);
     }
 
-    fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
+    fn symlink(
+        &self,
+        _request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        target: &Path,
+        owner: Owner,
+        _contexts: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         let node = NewNode::Symlink(target.as_os_str().to_os_string());
-        self.make(parent, name, node, owner(request, 0o777), reply);
+        self.make(
+            parent,
+            name,
+            node,
+            ownership(owner, Mode::from_bits_truncate(0o777)),
+            reply,
+        );
     }
 
     fn unlink(&self, _request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -194,6 +205,7 @@ impl Filesystem for FuseVolume {
         new_parent: INodeNo,
         new_name: &OsStr,
         flags: RenameFlags,
+        _owner: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         let replace = if flags.is_empty() {
@@ -214,7 +226,14 @@ impl Filesystem for FuseVolume {
         entry(self.volume.link(ino.0, parent.0, name), reply);
     }
 
-    fn open(&self, _request: &Request, ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
+    fn open(
+        &self,
+        _request: &Request,
+        ino: INodeNo,
+        _flags: OpenFlags,
+        _kill_suid_gid: bool,
+        reply: ReplyOpen,
+    ) {
         match self.volume.open(ino.0) {
             Ok(()) => reply.opened(NO_HANDLE, self.open_flags),
             Err(error) => reply.error(number(error)),
@@ -223,15 +242,18 @@ impl Filesystem for FuseVolume {
 
     fn create(
         &self,
-        request: &Request,
+        _request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _umask: u32,
-        _flags: i32,
+        mode: Mode,
+        _umask: Mode,
+        _flags: OpenFlags,
+        _kill_suid_gid: bool,
+        owner: Owner,
+        _contexts: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
-        match self.volume.create_open(parent.0, name, owner(request, mode)) {
+        match self.volume.create_open(parent.0, name, ownership(owner, mode)) {
             Ok(attr) => {
                 reply.created(
                     &NO_TIME,
@@ -403,7 +425,7 @@ impl Filesystem for FuseVolume {
         _handle: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
         match fallocate_mode(mode) {
@@ -417,22 +439,16 @@ impl Filesystem for FuseVolume {
         _request: &Request,
         ino: INodeNo,
         _handle: FileHandle,
-        offset: i64,
-        whence: i32,
+        offset: u64,
+        whence: Whence,
         reply: ReplyLseek,
     ) {
-        // The numbers of `SEEK_DATA` and `SEEK_HOLE`; the kernel handles all others itself.
         let target = match whence {
-            3 => Seek::Data,
-            4 => Seek::Hole,
-            _ => return reply.error(Errno::EINVAL),
+            Whence::Data => Seek::Data,
+            Whence::Hole => Seek::Hole,
         };
-        let Ok(offset) = u64::try_from(offset) else {
-            return reply.error(Errno::ENXIO);
-        };
-        match self.volume.seek(ino.0, offset, target).map(i64::try_from) {
-            Ok(Ok(found)) => reply.offset(found),
-            Ok(Err(_)) => reply.error(Errno::EOVERFLOW),
+        match self.volume.seek(ino.0, offset, target) {
+            Ok(found) => reply.offset(found),
             Err(error) => reply.error(number(error)),
         }
     }

@@ -2,8 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use fuser::{Errno, FileAttr, FileType, INodeNo, OpenFlags, Request, TimeOrNow};
-use rustix::fs::{FallocateFlags as Flags, Mode, RawMode};
+use fuser::{Errno, FallocateFlags, FileAttr, FileType, INodeNo, Mode, OpenFlags, Owner, TimeOrNow};
 
 use crate::state::{FallocateMode, Ownership, SpecialKind};
 use crate::sync::WriteSync;
@@ -21,17 +20,12 @@ pub(crate) fn number(error: rustix::io::Errno) -> Errno {
     Errno::from_i32(error.raw_os_error())
 }
 
-pub(crate) fn owner(request: &Request, mode: u32) -> Ownership {
+pub(crate) fn ownership(owner: Owner, mode: Mode) -> Ownership {
     Ownership {
-        mode: permissions(mode),
-        uid: request.uid(),
-        gid: request.gid(),
+        mode: mode.bits(),
+        uid: owner.uid,
+        gid: owner.gid,
     }
-}
-
-/// The permission bits of a mode, which fit by the mask.
-pub(crate) fn permissions(mode: u32) -> u16 {
-    (Mode::from_raw_mode(mode as RawMode).bits() & 0o7777) as u16
 }
 
 pub(crate) fn moment(time: TimeOrNow) -> SystemTime {
@@ -52,17 +46,16 @@ pub(crate) fn owed_sync(flags: OpenFlags) -> WriteSync {
     }
 }
 
-pub(crate) fn fallocate_mode(mode: i32) -> Option<FallocateMode> {
-    let flags = Flags::from_bits_retain(mode as u32);
+pub(crate) fn fallocate_mode(flags: FallocateFlags) -> Option<FallocateMode> {
     if flags.is_empty() {
         Some(FallocateMode::Extend)
-    } else if flags == Flags::KEEP_SIZE {
+    } else if flags == FallocateFlags::FALLOC_FL_KEEP_SIZE {
         Some(FallocateMode::Reserve)
-    } else if flags == Flags::PUNCH_HOLE | Flags::KEEP_SIZE {
+    } else if flags == FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE {
         Some(FallocateMode::Punch)
-    } else if flags == Flags::ZERO_RANGE {
+    } else if flags == FallocateFlags::FALLOC_FL_ZERO_RANGE {
         Some(FallocateMode::Zero)
-    } else if flags == Flags::ZERO_RANGE | Flags::KEEP_SIZE {
+    } else if flags == FallocateFlags::FALLOC_FL_ZERO_RANGE | FallocateFlags::FALLOC_FL_KEEP_SIZE {
         Some(FallocateMode::ZeroInside)
     } else {
         None

@@ -153,7 +153,7 @@ impl Upstream {
 
 /// hyper closes the connection without a response when a service returns an error.
 fn http_error(error: impl std::error::Error + Send + Sync + 'static) -> HttpError {
-    HttpError::new(Box::new(error))
+    HttpError::from_std_error(Box::new(error))
 }
 
 async fn accept(listener: TcpListener, upstream: Upstream, front: Arc<dyn Front>, count: Arc<AtomicUsize>) {

@@ -195,7 +195,7 @@ impl Budget {
 
     fn take_free(&self, bytes: u64) -> bool {
         self.free
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |free| free.checked_sub(bytes))
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, |free| free.checked_sub(bytes))
             .is_ok()
     }
 

@@ -228,7 +228,7 @@ impl<B: Backend> Faulty<B> {
                 let mut number = 0;
                 page.entries.retain(|_| {
                     number += 1;
-                    number % every.get() != 0
+                    number % every != 0
                 });
             }
             Some(Fault::Duplicate) => {

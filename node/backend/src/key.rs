@@ -202,7 +202,7 @@ impl fmt::Display for BackendKey {
 
 impl fmt::Debug for BackendKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "BackendKey({:?})", &self.0)
+        write!(f, "BackendKey({:?})", self.0)
     }
 }
 
@@ -214,7 +214,7 @@ impl fmt::Display for KeyPrefix {
 
 impl fmt::Debug for KeyPrefix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "KeyPrefix({:?})", &self.0)
+        write!(f, "KeyPrefix({:?})", self.0)
     }
 }
 

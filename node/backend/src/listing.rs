@@ -228,12 +228,12 @@ impl IncompleteId {
 
 impl fmt::Debug for ProviderVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ProviderVersion({:?})", &self.0)
+        write!(f, "ProviderVersion({:?})", self.0)
     }
 }
 
 impl fmt::Debug for IncompleteId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "IncompleteId({:?})", &self.0)
+        write!(f, "IncompleteId({:?})", self.0)
     }
 }

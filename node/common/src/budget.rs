@@ -79,7 +79,12 @@ impl Billing {
                 .day(self.day.min(first.days_in_month()))
                 .build()
                 .ok()?;
-            Some(day.to_zoned(self.zone.clone()).ok()?.timestamp().as_millisecond())
+            Some(
+                day.to_zoned_datetime(self.zone.clone())
+                    .ok()?
+                    .timestamp()
+                    .as_millisecond(),
+            )
         };
         start().map_or(u64::MAX, |millis| millis.max(0).cast_unsigned())
     }

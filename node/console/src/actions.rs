@@ -9,7 +9,7 @@ use api_admin::proto::{
     JobAction, LogLevel, NewAccessKey, Probe, ProbeBackendRequest, RotateAccessKeyRequest,
     RotateBucketKeyRequest, UpdateAccessKeyRequest, UserChange,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::bytes;
 use node_config::{parse_duration, parse_size};
 use node_storage::jobs::JobId;
@@ -247,7 +247,7 @@ fn show_secret(key: &NewAccessKey) -> Done {
     })
 }
 
-fn show_probe(backend: &str, probe: &Probe) -> Markup {
+fn show_probe(backend: &str, probe: &Probe) -> Html {
     let yes = |is: bool| if is { "yes" } else { "no" };
     html! {
         h2 { "Capabilities of " (backend) }

@@ -1,7 +1,7 @@
 //! The forms that add and change a backend, through the calls of `holdfast admin backends add` and `set`.
 
 use api_admin::proto::{BackendEdit, EditedBackend, GetSettingsRequest};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::bytes;
 use node_config::parse_size;
 use raft_machine::queries;
@@ -125,15 +125,15 @@ fn current(entry: &Value, key: &str) -> String {
     }
 }
 
-fn text_input(field: &Field, entry: &Value) -> Markup {
+fn text_input(field: &Field, entry: &Value) -> Html {
     input(field.label, field.name, &current(entry, field.key), field.hint)
 }
 
-fn budget_inputs(entry: &Value) -> Markup {
+fn budget_inputs(entry: &Value) -> Html {
     html! { @for pair in BUDGETS.chunks(2) { div.row { @for field in pair { (text_input(field, entry)) } } } }
 }
 
-fn connection_inputs(entry: &Value, secret_hint: &str) -> Markup {
+fn connection_inputs(entry: &Value, secret_hint: &str) -> Html {
     let text = |label, key, hint| input(label, key, &current(entry, key), hint);
     html! {
         (select("Provider", "provider", &current(entry, "provider"), &PROVIDERS))
@@ -148,7 +148,7 @@ fn connection_inputs(entry: &Value, secret_hint: &str) -> Markup {
 }
 
 /// The button and its form, or how to add a backend without managed settings.
-pub(crate) fn add_dialog(context: &ConsoleContext<'_>) -> Result<Markup, Problem> {
+pub(crate) fn add_dialog(context: &ConsoleContext<'_>) -> Result<Html, Problem> {
     if let Some(note) = context.unavailable::<calls::AddBackend>("Add backend") {
         return Ok(note);
     }
@@ -183,7 +183,7 @@ pub(crate) fn add_dialog(context: &ConsoleContext<'_>) -> Result<Markup, Problem
 }
 
 /// The link to [`edit_page`], for a login that may use it.
-pub(crate) fn edit_link(context: &ConsoleContext<'_>, name: &str) -> Markup {
+pub(crate) fn edit_link(context: &ConsoleContext<'_>, name: &str) -> Html {
     let is_shown = context.may::<calls::UpdateBackend>() && is_managed(context).unwrap_or(false);
     html! { @if is_shown { a.button href=(url("backend", &[("name", name)])) { "Edit" } } }
 }
@@ -262,7 +262,7 @@ pub(crate) async fn save(context: &ConsoleContext<'_>) -> Result<Done, Problem> 
     }))
 }
 
-fn limits(edited: &EditedBackend) -> Markup {
+fn limits(edited: &EditedBackend) -> Html {
     html! {
         @if edited.limits.is_empty() { p { "It has no quota and no budget." } } @else {
             dl { @for limit in &edited.limits {

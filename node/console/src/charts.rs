@@ -1,6 +1,6 @@
 //! Line charts in SVG.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Values over time. Both axes start at 0, and time runs to 1.
 pub(crate) struct Chart<'a> {
@@ -16,7 +16,7 @@ pub(crate) struct Chart<'a> {
 }
 
 impl Chart<'_> {
-    pub(crate) fn render(&self) -> Markup {
+    pub(crate) fn render(&self) -> Html {
         let values = self.points.iter().map(|(_, value)| *value);
         let top = values.chain(self.forecast).chain(self.limit).fold(0.0, f64::max);
         let at = |&(time, value): &(f64, f64)| {

@@ -1,6 +1,6 @@
 //! Ready configurations for S3 clients.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::shell_word;
 
 use crate::context::ConsoleContext;
@@ -44,7 +44,7 @@ impl Endpoint {
         Ok(Self { url, region })
     }
 
-    pub(crate) fn configs(&self, key: &ClientKey<'_>) -> Markup {
+    pub(crate) fn configs(&self, key: &ClientKey<'_>) -> Html {
         html! {
             div.stack {
                 details open { summary { "Environment, for aws-cli and the AWS SDKs" } (code_block("Shell", &self.shell(key))) }
@@ -141,7 +141,7 @@ mod tests {
         };
         assert!(endpoint.rclone(&key).ends_with("\nsecret_access_key = secret\n"));
         assert!(endpoint.shell(&key).ends_with("\nunset AWS_SESSION_TOKEN\n"));
-        assert!(endpoint.configs(&key).0.contains("AWS_CA_BUNDLE"));
+        assert!(endpoint.configs(&key).into_string().contains("AWS_CA_BUNDLE"));
         key.token = Some("token");
         assert!(
             endpoint

@@ -8,7 +8,7 @@ use api_admin::AdminCaller;
 use api_s3::port::{BucketName, Caller};
 use http::StatusCode;
 use http::uri::Authority;
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_admin::base::roles::{self, Permission, Refusal};
 use node_identity::grants::CONSOLE_ADMIN;
 use node_server::lifecycle::ConsoleClient;
@@ -87,7 +87,7 @@ impl ConsoleContext<'_> {
     }
 
     /// What replaces the control `label` if its call would be refused: the reason, or nothing if the role lacks the call.
-    pub(crate) fn unavailable<C: Call>(&self, label: &str) -> Option<Markup> {
+    pub(crate) fn unavailable<C: Call>(&self, label: &str) -> Option<Html> {
         let Some(admin) = &self.admin else {
             return Some(html! {});
         };

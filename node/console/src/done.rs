@@ -1,7 +1,7 @@
 //! The response to a successful action.
 
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 
 use crate::html::{notice, prose};
@@ -12,7 +12,7 @@ use crate::reply::{Reply, reply};
 pub(crate) struct Done {
     message: String,
     /// Shown in a dialog.
-    details: Option<Markup>,
+    details: Option<Html>,
     /// The page to go to.
     location: Option<String>,
 }
@@ -25,7 +25,7 @@ impl Done {
         }
     }
 
-    pub(crate) fn details(details: Markup) -> Self {
+    pub(crate) fn details(details: Html) -> Self {
         Self {
             details: Some(details),
             ..Self::default()
@@ -59,7 +59,7 @@ impl From<Done> for Reply {
         }: Done,
     ) -> Self {
         let done =
-            json!({"message": message, "details": details.map(Markup::into_string), "location": location});
+            json!({"message": message, "details": details.map(Html::into_string), "location": location});
         reply(StatusCode::OK, "application/json", done.to_string())
     }
 }

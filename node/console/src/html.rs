@@ -1,7 +1,7 @@
 //! The HTML elements that pages share. maud escapes every value.
 
 use http::StatusCode;
-use maud::{DOCTYPE, Markup, Render, html};
+use maud::{DOCTYPE, Html, ToHtml, html};
 use node_common::human::printable;
 
 use crate::reply::{Reply, reply};
@@ -11,11 +11,11 @@ pub(crate) struct Page {
     pub(crate) title: String,
     /// Whether the browser fetches it again every few seconds.
     pub(crate) is_live: bool,
-    pub(crate) content: Markup,
+    pub(crate) content: Html,
 }
 
 impl Page {
-    pub(crate) fn new(title: impl Into<String>, content: Markup) -> Self {
+    pub(crate) fn new(title: impl Into<String>, content: Html) -> Self {
         Self {
             title: title.into(),
             is_live: false,
@@ -40,7 +40,7 @@ pub(crate) fn url(page: &str, fields: &[(&str, &str)]) -> String {
     )
 }
 
-pub(crate) fn document(status: StatusCode, title: &str, csrf: &str, body: &Markup) -> Reply {
+pub(crate) fn document(status: StatusCode, title: &str, csrf: &str, body: &Html) -> Reply {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -59,17 +59,17 @@ pub(crate) fn document(status: StatusCode, title: &str, csrf: &str, body: &Marku
     reply(status, "text/html; charset=utf-8", page.into_string())
 }
 
-pub(crate) fn brand() -> Markup {
+pub(crate) fn brand() -> Html {
     html! { a.brand href="./" { img src="icon.svg" alt="" width="26" height="26"; "Holdfast" } }
 }
 
 /// A name that a user has chosen, with control characters and direction overrides spelled out.
-pub(crate) fn name(text: &str) -> Markup {
+pub(crate) fn name(text: &str) -> Html {
     html! { bdi.name { (printable(text).replace('\n', "\\n")) } }
 }
 
 /// A message in which backticks mark commands.
-pub(crate) fn prose(text: &str) -> Markup {
+pub(crate) fn prose(text: &str) -> Html {
     html! { @for (index, part) in printable(text).split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
 }
 
@@ -81,34 +81,39 @@ pub(crate) fn count(number: u64) -> String {
     }
 }
 
-pub(crate) fn heading(title: impl Render, subtitle: impl Render, controls: Markup) -> Markup {
+pub(crate) fn heading(title: impl ToHtml, subtitle: impl ToHtml, controls: Html) -> Html {
     html! { header.heading { div { h1 { (title) } p { (subtitle) } } div.controls { (controls) } } }
 }
 
-pub(crate) fn card(title: impl Render, content: Markup) -> Markup {
+/// Whether a fragment has no content.
+pub(crate) fn is_blank(fragment: &Html) -> bool {
+    fragment.clone().into_string().is_empty()
+}
+
+pub(crate) fn card(title: impl ToHtml, content: Html) -> Html {
     html! { section.card { h2 { (title) } (content) } }
 }
 
-pub(crate) fn tile(label: &str, value: impl Render, note: impl Render) -> Markup {
+pub(crate) fn tile(label: &str, value: impl ToHtml, note: impl ToHtml) -> Html {
     html! { div.card.tile { span { (label) } strong { (value) } small { (note) } } }
 }
 
 /// `tone` is `good`, `warn`, `bad`, `info` or empty.
-pub(crate) fn badge(tone: &str, text: impl Render) -> Markup {
+pub(crate) fn badge(tone: &str, text: impl ToHtml) -> Html {
     html! { span.badge.(tone) { (text) } }
 }
 
-pub(crate) fn empty(title: &str, hint: impl Render) -> Markup {
+pub(crate) fn empty(title: &str, hint: impl ToHtml) -> Html {
     html! { div.empty { strong { (title) } p { (hint) } } }
 }
 
-pub(crate) fn bar(label: &str, used: u64, limit: u64) -> Markup {
+pub(crate) fn bar(label: &str, used: u64, limit: u64) -> Html {
     let share = used as f64 / limit.max(1) as f64;
     html! { progress.bad[share >= 0.9].warn[(0.7..0.9).contains(&share)] aria-label=(label) value=(used) max=(limit.max(1)) {} }
 }
 
 /// A title that starts with `>` marks a numeric column, and an empty one the column of controls.
-pub(crate) fn table(label: &str, titles: &[&str], rows: Markup) -> Markup {
+pub(crate) fn table(label: &str, titles: &[&str], rows: Html) -> Html {
     html! {
         div.scroll tabindex="0" role="group" aria-label=(label) {
             table {
@@ -123,22 +128,22 @@ pub(crate) fn table(label: &str, titles: &[&str], rows: Markup) -> Markup {
     }
 }
 
-pub(crate) fn facts(rows: &[(&str, &dyn Render)]) -> Markup {
+pub(crate) fn facts(rows: &[(&str, &dyn ToHtml)]) -> Html {
     html! { dl { @for (term, value) in rows { dt { (term) } dd { (value) } } } }
 }
 
 /// A button that posts to an action.
-pub(crate) fn action(label: &str, target: &str) -> Markup {
+pub(crate) fn action(label: &str, target: &str) -> Html {
     html! { form method="post" action=(target) { button { (label) } } }
 }
 
 /// Like [`action`], and asks first.
-pub(crate) fn destructive(label: &str, target: &str, consequence: &str) -> Markup {
+pub(crate) fn destructive(label: &str, target: &str, consequence: &str) -> Html {
     html! { form method="post" action=(target) data-confirm=(printable(consequence)) { button.danger { (label) } } }
 }
 
 /// A button that opens a form in a dialog.
-pub(crate) fn dialog(label: &str, target: &str, fields: Markup) -> Markup {
+pub(crate) fn dialog(label: &str, target: &str, fields: Html) -> Html {
     html! {
         button type="button" data-opens { (label) }
         dialog aria-label=(label) {
@@ -152,26 +157,26 @@ pub(crate) fn dialog(label: &str, target: &str, fields: Markup) -> Markup {
     }
 }
 
-pub(crate) fn input(label: &str, name: &str, value: &str, hint: &str) -> Markup {
+pub(crate) fn input(label: &str, name: &str, value: &str, hint: &str) -> Html {
     html! { label { (label) input name=(name) value=(value) autocomplete="off" autocapitalize="none" spellcheck="false"; small { (hint) } } }
 }
 
-pub(crate) fn checkbox(label: &str, name: &str, checked: bool) -> Markup {
+pub(crate) fn checkbox(label: &str, name: &str, checked: bool) -> Html {
     html! { label.check { input type="checkbox" name=(name) checked[checked]; (label) } }
 }
 
 /// `options` are pairs of a value and its text.
-pub(crate) fn select(label: &str, name: &str, current: &str, options: &[(&str, &str)]) -> Markup {
+pub(crate) fn select(label: &str, name: &str, current: &str, options: &[(&str, &str)]) -> Html {
     html! { label { (label) select name=(name) { @for (value, text) in options { option value=(value) selected[*value == current] { (text) } } } } }
 }
 
 /// A value that the user is meant to copy.
-pub(crate) fn copyable(label: &str, value: &str) -> Markup {
+pub(crate) fn copyable(label: &str, value: &str) -> Html {
     html! { div.copy { label { (label) input readonly value=(value); } button type="button" data-copies { "Copy" } } }
 }
 
 /// `listing.js` fills in the link to the previous page.
-pub(crate) fn next_page(link: Option<String>) -> Markup {
+pub(crate) fn next_page(link: Option<String>) -> Html {
     html! {
         footer.pages {
             a.button rel="prev" hidden { "Previous page" }
@@ -181,17 +186,17 @@ pub(crate) fn next_page(link: Option<String>) -> Markup {
 }
 
 /// A card with controls beside its title.
-pub(crate) fn card_with(title: impl Render, controls: Markup, content: Markup) -> Markup {
+pub(crate) fn card_with(title: impl ToHtml, controls: Html, content: Html) -> Html {
     html! { section.card { header.heading { h2 { (title) } div.controls { (controls) } } (content) } }
 }
 
 /// A highlighted message or result. `tone` is as for [`badge`].
-pub(crate) fn notice(tone: &str, title: impl Render, content: impl Render) -> Markup {
+pub(crate) fn notice(tone: &str, title: impl ToHtml, content: impl ToHtml) -> Html {
     html! { div.notice.(tone) { strong { (title) } div { (content) } } }
 }
 
 /// Lines that the user is meant to copy.
-pub(crate) fn code_block(label: &str, text: &str) -> Markup {
+pub(crate) fn code_block(label: &str, text: &str) -> Html {
     html! {
         div.snippet role="group" aria-label=(label) {
             strong { (label) }
@@ -202,7 +207,7 @@ pub(crate) fn code_block(label: &str, text: &str) -> Markup {
 }
 
 /// A form within the page. It keeps its values after an error, and shows the error above its button.
-pub(crate) fn form(label: &str, target: &str, fields: Markup) -> Markup {
+pub(crate) fn form(label: &str, target: &str, fields: Html) -> Html {
     html! {
         form.fields method="post" action=(target) {
             (fields)
@@ -213,31 +218,31 @@ pub(crate) fn form(label: &str, target: &str, fields: Markup) -> Markup {
 }
 
 /// A button that posts its form to another action, and shows that action's details below itself.
-pub(crate) fn preview(label: &str, target: &str) -> Markup {
+pub(crate) fn preview(label: &str, target: &str) -> Html {
     html! { div { button type="button" data-previews=(target) { (label) } } div.result role="status" {} }
 }
 
 /// Fields that are shown and sent only while the field `name` has one of `values`. A ticked checkbox is `on`.
-pub(crate) fn when(name: &str, values: &[&str], fields: Markup) -> Markup {
+pub(crate) fn when(name: &str, values: &[&str], fields: Html) -> Html {
     html! { fieldset.fields data-when=(name) data-is=(values.join(" ")) { (fields) } }
 }
 
-pub(crate) fn hidden(name: &str, value: &str) -> Markup {
+pub(crate) fn hidden(name: &str, value: &str) -> Html {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
 /// Like [`input`], for a `kind` such as `number` or `password`.
-pub(crate) fn typed_input(kind: &str, label: &str, name: &str, value: &str, hint: &str) -> Markup {
+pub(crate) fn typed_input(kind: &str, label: &str, name: &str, value: &str, hint: &str) -> Html {
     html! { label { (label) input type=(kind) name=(name) value=(value) autocomplete="off"; small { (hint) } } }
 }
 
-pub(crate) fn textarea(label: &str, name: &str, value: &str, hint: &str) -> Markup {
+pub(crate) fn textarea(label: &str, name: &str, value: &str, hint: &str) -> Html {
     let rows = (value.lines().count() + 1).clamp(4, 24);
     html! { label { (label) textarea name=(name) rows=(rows) autocapitalize="none" spellcheck="false" { (value) } small { (hint) } } }
 }
 
 /// `options` are a value, its title and an explanation.
-pub(crate) fn radios(label: &str, name: &str, current: &str, options: &[(&str, &str, &str)]) -> Markup {
+pub(crate) fn radios(label: &str, name: &str, current: &str, options: &[(&str, &str, &str)]) -> Html {
     html! {
         fieldset.choices {
             legend { (label) }

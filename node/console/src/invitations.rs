@@ -1,7 +1,7 @@
 //! Invites a machine into the cluster, and revokes invitations.
 
 use api_admin::proto::{InviteMachineRequest, NodeStatus, RevokeTokenRequest};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::{moment, span};
 use node_config::parse_duration;
 use raft_time::{Clock, SystemClock};
@@ -15,7 +15,7 @@ use crate::problem::Problem;
 const LIFETIMES: [(&str, &str); 3] = [("1h", "1 hour"), ("24h", "1 day"), ("168h", "7 days")];
 
 /// The button and its form, or what this node lacks to invite.
-pub(crate) fn form(context: &ConsoleContext<'_>, nodes: &[NodeStatus]) -> Markup {
+pub(crate) fn form(context: &ConsoleContext<'_>, nodes: &[NodeStatus]) -> Html {
     if let Some(note) = context.unavailable::<calls::InviteMachine>("Invite a node") {
         return note;
     }
@@ -49,7 +49,7 @@ fn can_invite(config: &node_config::Config) -> bool {
 }
 
 /// The open invitations in this node's state, which needs no leader.
-pub(crate) async fn list(context: &ConsoleContext<'_>) -> Result<Markup, Problem> {
+pub(crate) async fn list(context: &ConsoleContext<'_>) -> Result<Html, Problem> {
     if !context.may::<calls::ListTokens>() {
         return Ok(html! {});
     }

@@ -1,13 +1,13 @@
 //! The form fields for the tags of a bucket or an object.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use raft_types::records::MetadataPair;
 
 use crate::html::input;
 use crate::params::Params;
 
 /// A row for each possible tag. `forms.js` shows the spare rows one at a time.
-pub(crate) fn fields(tags: &[MetadataPair], limit: usize) -> Markup {
+pub(crate) fn fields(tags: &[MetadataPair], limit: usize) -> Html {
     html! {
         p.hint { "These replace all current tags. There can be up to " (limit) "." }
         @for index in 0..limit.max(tags.len()) {

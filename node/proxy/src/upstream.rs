@@ -152,7 +152,7 @@ impl Upstream {
         let body = Outgoing {
             body: Mutex::new(request.body),
             left: length,
-            failed: Some(failed).filter(|_| length > 0),
+            failed: (length > 0).then_some(failed),
         };
         let silence = async {
             if (&mut sent).await.is_ok() {

@@ -510,7 +510,7 @@ impl metrics::Recorder for CountingRecorder {
     fn register_counter(&self, key: &metrics::Key, _: &metrics::Metadata<'_>) -> metrics::Counter {
         let mut counters = self.counters.lock();
         let counter = counters.entry(key.name().to_owned()).or_default();
-        metrics::Counter::from_arc(std::sync::Arc::clone(counter))
+        metrics::Counter::from_arc(counter.clone())
     }
 
     fn register_gauge(&self, _: &metrics::Key, _: &metrics::Metadata<'_>) -> metrics::Gauge {

@@ -213,7 +213,7 @@ fn any_facts() -> impl Strategy<Value = Facts> {
             let mut record = row(number);
             record.vote = VoteWish::from_number(wish).unwrap();
             record.leaving = leaves == 0;
-            record.replaced_by = Some(NodeId(successor)).filter(|_| leaves == 0 && successor > 0);
+            record.replaced_by = (leaves == 0 && successor > 0).then_some(NodeId(successor));
             facts.nodes.insert(id, record);
             let votes = seat == 2;
             if number == 1 || seat > 0 {

@@ -466,8 +466,8 @@ pub async fn a_long_body_takes_flat_memory(fixture: Fixture) {
         }
         rest.extend_from_slice(&piece);
         let whole = rest.len() / (64 << 10);
-        for piece in rest.chunks_exact(64 << 10) {
-            assert!(piece == content(number), "piece {number} came back otherwise");
+        for piece in rest.as_chunks::<{ 64 << 10 }>().0 {
+            assert!(piece[..] == content(number), "piece {number} came back otherwise");
             number += 1;
         }
         rest.drain(..whole * (64 << 10));

@@ -101,7 +101,7 @@ impl<'a> Check<'a> {
         }
         let mut given = std::iter::once(&key.name)
             .chain(key.aliases)
-            .filter_map(|name| dict.get(*name).map(|raw| (*name, raw)))
+            .filter_map(|name| dict.get(name).map(|raw| (*name, raw)))
             .filter(|(_, raw)| !matches!(raw, Raw::Empty(..)));
         let Some((name, raw)) = given.next() else {
             return self.absent(key, parent, voice);

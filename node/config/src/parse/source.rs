@@ -137,7 +137,7 @@ impl Layer {
     /// of this layer bears. What stands in this layer keeps its place, so that messages find it.
     pub(crate) fn beside_items_of(mut self, below: &Figment, lists: &[&str]) -> Self {
         for list in lists {
-            let Some(Value::Array(_, items)) = self.dict.get_mut(*list) else {
+            let Some(Value::Array(_, items)) = self.dict.get_mut(list) else {
                 continue;
             };
             let Ok(Value::Array(_, mut kept)) = below.find_value(list) else {

@@ -69,7 +69,7 @@ export async function post(url, body) {
   return response.json();
 }
 
-/** @param {ParentNode} root Markup that has just come from the server. */
+/** @param {ParentNode} root Html that has just come from the server. */
 function prepare(root) {
   showDependentFields(root);
   prepareListings(root);
@@ -106,7 +106,7 @@ export async function refresh(isWanted = () => true) {
   /** @type {HTMLElement | undefined} */ (main.querySelectorAll(FOCUSABLE)[focused])?.focus({ preventScroll: true });
 }
 
-/** @param {string} details Markup that the server has escaped. */
+/** @param {string} details Html that the server has escaped. */
 function showDetails(details) {
   const dialog = /** @type {HTMLDialogElement} */ (find("#result"));
   find("div", dialog).innerHTML = details;

@@ -34,7 +34,7 @@ function sort(table) {
   table.querySelectorAll("thead th").forEach((title, column) => (title.ariaSort = column === order.column ? direction : null));
 }
 
-/** @param {ParentNode} root Markup that has just come from the server. */
+/** @param {ParentNode} root Html that has just come from the server. */
 export function prepareSorting(root) {
   for (const table of root.querySelectorAll("table")) {
     if (table.rows.length <= 2) continue;

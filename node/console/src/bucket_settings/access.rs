@@ -2,7 +2,7 @@
 
 use api_s3::documents::PublicAccessBlock;
 use api_s3::port::{BucketName, BucketSettings};
-use maud::{Markup, html};
+use maud::{Html, html};
 use raft_types::records::Grantee;
 
 use super::document::BLOCK;
@@ -12,7 +12,7 @@ use crate::done::Done;
 use crate::html::{badge, card, card_with, checkbox, dialog, name};
 use crate::problem::Problem;
 
-pub(crate) fn block_card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
+pub(crate) fn block_card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
     let editor = view.editor(&BLOCK, settings);
     let block = settings.documents.block;
     let flags = [
@@ -64,7 +64,7 @@ pub(super) async fn save_block(context: &ConsoleContext<'_>, bucket: &BucketName
     Ok(Done::message("Public access block saved."))
 }
 
-pub(crate) fn acl_card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
+pub(crate) fn acl_card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
     let documents = &settings.documents;
     let ignores_public = documents.block.ignore_public_acls || view.context.policy.blocks_public_access();
     let public = if ignores_public {
@@ -92,7 +92,7 @@ fn grantee(grantee: &Grantee) -> &str {
     }
 }
 
-pub(crate) fn controls_card(_: &BucketView<'_>, settings: &BucketSettings) -> Markup {
+pub(crate) fn controls_card(_: &BucketView<'_>, settings: &BucketSettings) -> Html {
     let effect = if settings.documents.uses_acls() {
         "ACLs are enabled."
     } else {

@@ -2,7 +2,7 @@
 
 use api_s3::documents::{Cors, CorsFields, RuleEdit};
 use api_s3::port::{BucketName, BucketSettings};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::document::CORS;
 use super::fields::{add_or_replace, is_plain, number, number_input, plain, position};
@@ -15,7 +15,7 @@ use crate::problem::Problem;
 
 const METHODS: [&str; 5] = ["GET", "HEAD", "PUT", "POST", "DELETE"];
 
-pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
+pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
     let editor = view.editor(&CORS, settings);
     let rules = settings
         .documents
@@ -37,7 +37,7 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
     card_with("CORS", editor.offer(controls), content)
 }
 
-fn row(editor: &Editor, index: usize, rule: &CorsFields) -> Markup {
+fn row(editor: &Editor, index: usize, rule: &CorsFields) -> Html {
     let mut patterns = rule.origins.iter().chain(&rule.headers);
     let fits_form = patterns.all(|pattern| is_plain(pattern));
     html! {
@@ -57,7 +57,7 @@ fn row(editor: &Editor, index: usize, rule: &CorsFields) -> Markup {
     }
 }
 
-fn fields(rule: &CorsFields) -> Markup {
+fn fields(rule: &CorsFields) -> Html {
     html! {
         (textarea("Origins", "origins", &rule.origins.join("\n"), "One per line, such as https://app.example.com. Each may have one *."))
         fieldset {

@@ -8,7 +8,7 @@ use api_s3::port::{
     UploadRef, VersionContent, WriteConditions,
 };
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::BucketView;
 use crate::context::ConsoleContext;
@@ -21,7 +21,7 @@ use crate::store::{BATCH, Store, all_uploads, all_versions};
 /// Versions that one request deletes. Their keys are held in memory.
 const MAX_VERSIONS: usize = 50_000;
 
-pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
+pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
     let delete = Permission::DeleteObject.of_version(settings.versioning.is_some());
     let needed = [
         delete,
@@ -41,7 +41,7 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
             (destructive("Delete bucket", &view.url("delete-bucket", &[]), "The bucket and its settings are deleted. It must be empty."))
         }
     };
-    if controls.0.is_empty() {
+    if crate::html::is_blank(&controls) {
         return controls;
     }
     card_with(

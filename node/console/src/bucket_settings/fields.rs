@@ -1,7 +1,7 @@
 //! Fields that several forms of a bucket have.
 
 use api_s3::documents::RuleEdit;
-use maud::Markup;
+use maud::Html;
 
 use crate::html::typed_input;
 use crate::params::Params;
@@ -10,7 +10,7 @@ use crate::problem::Problem;
 /// The length of the longest key.
 const MAX_TEXT: usize = 1024;
 
-pub(super) fn number_input(label: &str, name: &str, value: Option<u32>, hint: &str) -> Markup {
+pub(super) fn number_input(label: &str, name: &str, value: Option<u32>, hint: &str) -> Html {
     let value = value.map(|value| value.to_string()).unwrap_or_default();
     typed_input("number", label, name, &value, hint)
 }

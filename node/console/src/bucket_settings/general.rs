@@ -4,7 +4,7 @@ use api_s3::documents::{
     MAX_BUCKET_TAGS, Permission, lock_document, mode_name, parse_lock, parse_tags, tags_document,
 };
 use api_s3::port::{BucketChange, BucketName, BucketSettings, Operation, Resource, Versioning};
-use maud::{Markup, html};
+use maud::{Html, html};
 use raft_types::Record;
 use raft_types::records::{BucketLock, DefaultRetention, RetentionMode};
 
@@ -34,7 +34,7 @@ const MODES: [(&str, &str, &str); 3] = [
     ),
 ];
 
-pub(crate) fn create_dialog() -> Markup {
+pub(crate) fn create_dialog() -> Html {
     let fields = html! {
         (input("Name", "bucket", "", "3 to 63 lower-case letters, digits, dots and hyphens."))
         (checkbox("Versioning: keep overwritten and deleted objects", "versioning", false))
@@ -61,7 +61,7 @@ pub(super) async fn create(context: &ConsoleContext<'_>, bucket: &BucketName) ->
     Ok(Done::message("Bucket created.").then(url("browse", &[("bucket", bucket.as_str())])))
 }
 
-pub(crate) fn versioning_card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
+pub(crate) fn versioning_card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
     let controls = if view
         .declaration
         .iter()
@@ -98,7 +98,7 @@ fn lock_text(settings: &BucketSettings) -> String {
     settings.lock.map(lock_document).unwrap_or_default()
 }
 
-pub(crate) fn lock_card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
+pub(crate) fn lock_card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
     let target = view.url("bucket-lock", &[("seen", &digest(lock_text(settings)))]);
     let label = if settings.lock.is_some() {
         "Set default retention"
@@ -132,7 +132,7 @@ fn describe_default(lock: BucketLock) -> String {
     )
 }
 
-fn lock_fields(lock: Option<BucketLock>) -> Markup {
+fn lock_fields(lock: Option<BucketLock>) -> Html {
     let default = lock.and_then(|lock| lock.default);
     let mode = default.map_or("none", |default| mode_name(default.mode));
     let length = default.map(|default| default.days.max(default.years));
@@ -197,7 +197,7 @@ pub(super) async fn save_lock(context: &ConsoleContext<'_>, bucket: &BucketName)
     Ok(Done::message("Object Lock saved."))
 }
 
-pub(crate) fn tags_card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
+pub(crate) fn tags_card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
     let editor = view.editor(&TAGS, settings);
     let current = &settings.documents.tags;
     let content = html! {

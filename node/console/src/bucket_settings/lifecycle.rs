@@ -2,7 +2,7 @@
 
 use api_s3::documents::{Lifecycle, LifecycleFields, Permission, Rule, RuleEdit};
 use api_s3::port::{BucketName, BucketSettings};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::document::LIFECYCLE;
 use super::fields::{add_or_replace, amount, is_plain, number, number_input, plain, position};
@@ -23,7 +23,7 @@ const HORIZONS: [(&str, &str); 4] = [
     ("365", "Within a year"),
 ];
 
-pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
+pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
     let editor = view.editor(&LIFECYCLE, settings);
     let rules = settings
         .documents
@@ -55,7 +55,7 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
     card_with("Lifecycle rules", controls, content)
 }
 
-fn row(view: &BucketView<'_>, editor: &Editor, index: usize, stored: &Rule) -> Markup {
+fn row(view: &BucketView<'_>, editor: &Editor, index: usize, stored: &Rule) -> Html {
     let rule = stored.fields();
     let filters = stored.other_filters().join(", ");
     let form = html! {
@@ -81,7 +81,7 @@ fn row(view: &BucketView<'_>, editor: &Editor, index: usize, stored: &Rule) -> M
     }
 }
 
-fn effects(rule: &LifecycleFields) -> Markup {
+fn effects(rule: &LifecycleFields) -> Html {
     html! {
         div {
             (CURRENT.effects(rule.transitions.as_deref()))
@@ -98,7 +98,7 @@ fn effects(rule: &LifecycleFields) -> Markup {
     }
 }
 
-fn fields(rule: &LifecycleFields) -> Markup {
+fn fields(rule: &LifecycleFields) -> Html {
     html! {
         div.row {
             (input("Rule name", "id", &rule.id, "Unique in this bucket."))
@@ -123,11 +123,11 @@ fn fields(rule: &LifecycleFields) -> Markup {
     }
 }
 
-fn horizon() -> Markup {
+fn horizon() -> Html {
     select("Show what expires", "ahead", "0", &HORIZONS)
 }
 
-fn draft_preview(view: &BucketView<'_>, target: &str) -> Markup {
+fn draft_preview(view: &BucketView<'_>, target: &str) -> Html {
     html! { @if view.can(Permission::ListBucketVersions) { (horizon()) (preview("Preview", &format!("{target}&draft=1"))) } }
 }
 

@@ -21,7 +21,7 @@ use api_s3::documents::Permission;
 use api_s3::port::{BucketName, BucketSettings};
 use document::Document;
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_storage::objects::BucketRights;
 use raft_types::records::Declaration;
 
@@ -88,7 +88,7 @@ impl PublicBuckets {
     }
 
     /// The names with their badges, or `empty` if there are none.
-    pub(crate) fn list_or(&self, buckets: &[String], empty: &str) -> Markup {
+    pub(crate) fn list_or(&self, buckets: &[String], empty: &str) -> Html {
         html! {
             @if buckets.is_empty() { (empty) }
             @for (index, bucket) in buckets.iter().enumerate() {
@@ -98,13 +98,13 @@ impl PublicBuckets {
         }
     }
 
-    pub(crate) fn badge(&self, bucket: &str) -> Markup {
+    pub(crate) fn badge(&self, bucket: &str) -> Html {
         html! { @if self.0.iter().any(|public| public.as_str() == bucket) { " " (badge("warn", "Public")) } }
     }
 }
 
 /// Empty unless the bucket is public.
-pub(crate) async fn public_badge(context: &ConsoleContext<'_>, bucket: &BucketName) -> Markup {
+pub(crate) async fn public_badge(context: &ConsoleContext<'_>, bucket: &BucketName) -> Html {
     PublicBuckets::among(context, vec![bucket.clone()])
         .await
         .badge(bucket.as_str())
@@ -160,16 +160,16 @@ impl Editor {
     }
 
     /// The controls, if they can work.
-    fn offer(&self, controls: Markup) -> Markup {
+    fn offer(&self, controls: Html) -> Html {
         html! { @if self.is_allowed { (controls) } @else if self.is_declared { (declared()) } }
     }
 }
 
-fn declared() -> Markup {
+fn declared() -> Html {
     badge("", "Set in the configuration")
 }
 
-fn not_set(meaning: &str) -> Markup {
+fn not_set(meaning: &str) -> Html {
     html! { p.hint { "Not set. " (meaning) } }
 }
 
@@ -181,7 +181,10 @@ mod tests {
     fn lists_mark_only_public_buckets() {
         let public = PublicBuckets(vec![BucketName::new("www").unwrap()]);
         let list = public.list_or(&["<b>".to_owned(), "www".to_owned()], "none");
-        assert_eq!(list.0, format!("&lt;b&gt;, www {}", badge("warn", "Public").0));
-        assert_eq!(public.list_or(&[], "none").0, "none");
+        assert_eq!(
+            list.into_string(),
+            format!("&lt;b&gt;, www {}", badge("warn", "Public").into_string())
+        );
+        assert_eq!(public.list_or(&[], "none").into_string(), "none");
     }
 }

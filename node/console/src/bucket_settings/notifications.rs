@@ -3,7 +3,7 @@
 use api_s3::documents::notification::{EventName, NotificationRule, NotificationRules};
 use api_s3::documents::{Permission, RuleEdit};
 use api_s3::port::{BucketName, Error};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::{moment, span};
 use node_storage::objects::DeliveryStatus;
 use raft_time::{Clock, SystemClock};
@@ -29,7 +29,7 @@ const EVENTS: &[(&str, &str)] = &[
 const LATE_MILLIS: u64 = 60_000;
 
 /// Empty without the permission to read the rules.
-pub(crate) async fn card(view: &BucketView<'_>) -> Result<Markup, Problem> {
+pub(crate) async fn card(view: &BucketView<'_>) -> Result<Html, Problem> {
     let stored = match view.context.store.notifications(view.bucket).await {
         Err(Error::AccessDenied) => return Ok(html! {}),
         stored => stored?,
@@ -79,7 +79,7 @@ fn patterns(rule: &NotificationRule) -> Vec<&str> {
         .collect()
 }
 
-fn row(editor: &Editor, index: usize, rule: &NotificationRule, granted: &[String]) -> Markup {
+fn row(editor: &Editor, index: usize, rule: &NotificationRule, granted: &[String]) -> Html {
     let is_granted = granted.iter().any(|target| target == rule.target());
     let fits_form = is_granted && is_plain(&rule.prefix) && is_plain(&rule.suffix);
     let events: Vec<_> = patterns(rule).into_iter().map(label).collect();
@@ -101,7 +101,7 @@ fn row(editor: &Editor, index: usize, rule: &NotificationRule, granted: &[String
 }
 
 /// Shows no error text, because that can name the operator's servers.
-fn delivery(status: &DeliveryStatus, granted: &[String]) -> Markup {
+fn delivery(status: &DeliveryStatus, granted: &[String]) -> Html {
     let lag = status
         .oldest
         .map_or(0, |oldest| SystemClock.now().0.saturating_sub(oldest.0));
@@ -127,7 +127,7 @@ fn delivery(status: &DeliveryStatus, granted: &[String]) -> Markup {
     }
 }
 
-fn fields(rule: &NotificationRule, granted: &[String]) -> Markup {
+fn fields(rule: &NotificationRule, granted: &[String]) -> Html {
     // Changing the target could discard the former one's backlog without a warning.
     let offered = granted
         .iter()

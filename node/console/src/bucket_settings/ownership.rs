@@ -2,7 +2,7 @@
 
 use api_admin::proto::{ApplyMode, ApplySettingsRequest, BucketOwner};
 use api_s3::port::{BucketName, BucketSettings};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_admin::handlers::buckets::by_names;
 use node_common::human::bytes;
 use node_config::{OPERATOR, format_size, parse_size};
@@ -32,7 +32,7 @@ fn quota(context: &ConsoleContext<'_>, bucket: &BucketName) -> u64 {
     overrides.and_then(|own| own.quota).unwrap_or(0)
 }
 
-pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
+pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
     let context = view.context;
     let owner: &str = &settings.owner.id;
     if !context.may::<calls::ListBuckets>()

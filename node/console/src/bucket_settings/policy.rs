@@ -2,7 +2,7 @@
 
 use api_s3::documents::{MAX_POLICY_BYTES, Permission, Policy};
 use api_s3::port::{BucketName, BucketSettings};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_cluster::warnings;
 use node_common::human::printable;
 use node_identity::grants::people;
@@ -24,7 +24,7 @@ const OTHER_SOURCES: &str = "access through other statements, ownership, members
     is unchanged; an operator can list it with `holdfast admin buckets show BUCKET`";
 const PRIVATE: &str = "Public statements are removed, and public ACLs of the bucket and its objects are ignored. Other statements stay.";
 
-pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
+pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
     let editor = view.editor(&POLICY, settings);
     let stored = POLICY.text(settings);
     let statements = Statements::parse(stored)
@@ -68,7 +68,7 @@ fn restricts_public_policy(context: &ConsoleContext<'_>, settings: &BucketSettin
     settings.documents.block.restrict_public_buckets || context.policy.blocks_public_access()
 }
 
-fn share_fields() -> Markup {
+fn share_fields() -> Html {
     let levels = [
         ("read", "Read only", "List and download."),
         ("write", "Read and write", "Also upload, overwrite and delete."),
@@ -80,7 +80,7 @@ fn share_fields() -> Markup {
     }
 }
 
-fn public_fields() -> Markup {
+fn public_fields() -> Html {
     html! {
         p { "Anyone who can reach the S3 endpoint can download these objects without a key." }
         (input("Prefix", "prefix", "", PREFIX_HINT))
@@ -88,7 +88,7 @@ fn public_fields() -> Markup {
     }
 }
 
-fn row(editor: &Editor, index: usize, statement: &Value) -> Markup {
+fn row(editor: &Editor, index: usize, statement: &Value) -> Html {
     let is_deny = statement["Effect"] == "Deny";
     let consequence = if is_deny {
         "Requests that this statement denies may then be allowed."
@@ -117,7 +117,7 @@ fn row(editor: &Editor, index: usize, statement: &Value) -> Markup {
 }
 
 /// The values of an element or its negation, without their usual `prefix` and with `all` in place of `*`.
-fn element(statement: &Value, key: &str, prefix: &str, all: &str) -> Markup {
+fn element(statement: &Value, key: &str, prefix: &str, all: &str) -> Html {
     let negated = statement
         .get(format!("Not{key}"))
         .filter(|value| !value.is_null());

@@ -2,7 +2,7 @@
 
 use api_s3::documents::{DAY_MILLIS, Lifecycle};
 use api_s3::port::BucketName;
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::bytes;
 use node_storage::jobs::ExpiredItem;
 use raft_time::{Clock, SystemClock};
@@ -16,7 +16,7 @@ use crate::html::{count, name, notice};
 use crate::problem::Problem;
 use crate::store::ExpiryPreview;
 
-fn show(preview: &ExpiryPreview) -> Markup {
+fn show(preview: &ExpiryPreview) -> Html {
     if preview.count == 0 && !preview.is_partial {
         return notice(
             "info",

@@ -1,6 +1,6 @@
 //! The transitions in the form of a lifecycle rule.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use raft_types::records::StorageClass;
 
 use super::fields::{amount, number, number_input, plain};
@@ -31,7 +31,7 @@ pub(super) const NONCURRENT: TransitionFields = TransitionFields {
 };
 
 impl TransitionFields {
-    pub(super) fn effects(&self, transitions: Transitions<'_>) -> Markup {
+    pub(super) fn effects(&self, transitions: Transitions<'_>) -> Html {
         html! {
             @if transitions.is_none() { div { "Moves " (self.subject) " to another storage class" } }
             @for (days, class) in transitions.unwrap_or_default() {
@@ -41,7 +41,7 @@ impl TransitionFields {
     }
 
     /// A row for each transition, and an empty one to add another.
-    pub(super) fn inputs(&self, transitions: Transitions<'_>) -> Markup {
+    pub(super) fn inputs(&self, transitions: Transitions<'_>) -> Html {
         let Some(transitions) = transitions else {
             return html! { p.hint { "This rule keeps its transitions of " (self.subject) ". Change them with an S3 client." } };
         };

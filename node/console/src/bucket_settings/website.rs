@@ -4,7 +4,7 @@ use api_admin::proto::BucketWebsite;
 use api_s3::documents::Permission;
 use api_s3::documents::website::Website;
 use api_s3::port::{BucketName, BucketSettings, Error};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_admin::handlers::websites::describe;
 use node_storage::objects::{may_have_lost_website, website_revision};
 use raft_machine::queries;
@@ -46,7 +46,7 @@ fn load(view: &BucketView<'_>, settings: &BucketSettings) -> Result<Loaded, Prob
     })
 }
 
-pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Markup {
+pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
     let Loaded {
         site,
         warnings,

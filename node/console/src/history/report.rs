@@ -1,14 +1,14 @@
 //! Shows the preview, progress and result of a restore.
 
 use api_admin::proto::{KeyNote, RulesAtDeletion};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::{bytes, moment, printable, span};
 
 use super::run::{Run, Stage, changes};
 use super::{labels, time};
 use crate::html::{code_block, count, form, hidden, name, notice, prose, table, url};
 
-pub(super) fn show(run: &Run, rules: Option<&RulesAtDeletion>) -> Markup {
+pub(super) fn show(run: &Run, rules: Option<&RulesAtDeletion>) -> Html {
     let done = changes(&run.sum);
     let total = changes(&run.confirmed).max(done);
     match run.stage {
@@ -40,11 +40,11 @@ pub(super) fn show(run: &Run, rules: Option<&RulesAtDeletion>) -> Markup {
     }
 }
 
-fn next_step(run: &Run, label: &str) -> Markup {
+fn next_step(run: &Run, label: &str) -> Html {
     form(label, "restore-step", hidden("run", &run.encode()))
 }
 
-fn consequences(run: &Run, rules: Option<&RulesAtDeletion>) -> Markup {
+fn consequences(run: &Run, rules: Option<&RulesAtDeletion>) -> Html {
     let document =
         |title: &str, text: &str| html! { @if !text.is_empty() { (code_block(title, &printable(text))) } };
     html! {
@@ -59,7 +59,7 @@ fn consequences(run: &Run, rules: Option<&RulesAtDeletion>) -> Markup {
     }
 }
 
-fn bucket_is_back(run: &Run) -> Markup {
+fn bucket_is_back(run: &Run) -> Html {
     let bucket = ("bucket", run.plan.bucket.as_str());
     let id = run.plan.bucket_id.to_string();
     let at = time::format(run.plan.at_ms);
@@ -82,7 +82,7 @@ fn bucket_is_back(run: &Run) -> Markup {
     }
 }
 
-fn preview(run: &Run, rules: Option<&RulesAtDeletion>) -> Markup {
+fn preview(run: &Run, rules: Option<&RulesAtDeletion>) -> Html {
     let plan = &run.plan;
     let has_work = plan.is_deleted || changes(&run.sum) > 0;
     html! {
@@ -106,7 +106,7 @@ fn preview(run: &Run, rules: Option<&RulesAtDeletion>) -> Markup {
     }
 }
 
-fn result(run: &Run, title: &str) -> Markup {
+fn result(run: &Run, title: &str) -> Html {
     html! {
         h2 { (title) }
         (consequences(run, None))
@@ -121,7 +121,7 @@ fn result(run: &Run, title: &str) -> Markup {
     }
 }
 
-fn totals(run: &Run) -> Markup {
+fn totals(run: &Run) -> Html {
     let sum = &run.sum;
     let counts = [
         ("Missing objects brought back", sum.restored),
@@ -155,7 +155,7 @@ fn totals(run: &Run) -> Markup {
     }
 }
 
-fn examples(title: &str, column: &str, keys: &[KeyNote]) -> Markup {
+fn examples(title: &str, column: &str, keys: &[KeyNote]) -> Html {
     let rows = html! { @for key in keys { tr { th.file scope="row" { (name(&key.key)) } td.wrap { (prose(&key.note)) } } } };
     html! { @if !keys.is_empty() { (table(title, &[title, column], rows)) } }
 }

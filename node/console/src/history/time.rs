@@ -1,7 +1,7 @@
 //! Times in links and forms: UTC, in the format of a `datetime-local` field.
 
 use jiff::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub(crate) fn parse(text: &str) -> Result<u64, &'static str> {
     let time = format!("{text}Z").parse::<Timestamp>().ok();
@@ -14,7 +14,7 @@ pub(crate) fn format(millis: u64) -> String {
     time.strftime("%Y-%m-%dT%H:%M:%S").to_string()
 }
 
-pub(crate) fn field(value: &str) -> Markup {
+pub(crate) fn field(value: &str) -> Html {
     html! { label { "Time (UTC)" input type="datetime-local" name="time" step="1" value=(value) required; } }
 }
 

@@ -3,7 +3,7 @@
 use api_s3::documents::{mode_name, parse_tag_header};
 use api_s3::port::Error;
 use jiff::Timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 use raft_time::{Clock, SystemClock};
 use raft_types::MillisUtc;
 use raft_types::commands::{ObjectChange, TagSet};
@@ -38,7 +38,7 @@ pub(crate) async fn save_tags(context: &ConsoleContext<'_>) -> Result<Done, Prob
 }
 
 /// Offers only the changes that `active`, the retention now in force, permits.
-pub(crate) fn retention_fields(active: Option<Retention>, may_bypass: bool) -> Markup {
+pub(crate) fn retention_fields(active: Option<Retention>, may_bypass: bool) -> Html {
     let mode = active.map(|retention| retention.mode);
     let can_override = may_bypass && mode == Some(RetentionMode::Governance);
     let current = mode_name(mode.unwrap_or(RetentionMode::Governance));

@@ -1,7 +1,7 @@
 //! The login's own account: usage, credentials and client configurations.
 
 use api_s3::port::{Session, SessionParent};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_admin::handlers::users::Account;
 use node_common::human::{bytes, moment};
 use node_identity::grants::{CONSOLE_ADMIN, oidc_settings};
@@ -53,7 +53,7 @@ fn role_rate(context: &ConsoleContext<'_>) -> Option<u32> {
     roles.filter_map(|role| oidc.role(role)?.request_rate).min()
 }
 
-fn usage(context: &ConsoleContext<'_>, account: &Account) -> Markup {
+fn usage(context: &ConsoleContext<'_>, account: &Account) -> Html {
     let caller = &context.caller;
     let quota = context.policy.owner_quota(caller, caller.user()).unwrap_or(0);
     let (rate, rate_hint) = match role_rate(context) {
@@ -75,7 +75,7 @@ fn usage(context: &ConsoleContext<'_>, account: &Account) -> Markup {
     }
 }
 
-fn sign_on(session: &Session) -> Markup {
+fn sign_on(session: &Session) -> Html {
     let content = html! {
         @if let SessionParent::Roles { issuer, roles, .. } = &session.parent {
             (facts(&[
@@ -89,7 +89,7 @@ fn sign_on(session: &Session) -> Markup {
     card_with("Single sign-on", controls, content)
 }
 
-fn keys(account: &Account, login: &str) -> Markup {
+fn keys(account: &Account, login: &str) -> Html {
     let rows = html! {
         @for key in &account.user.keys {
             tr {

@@ -4,7 +4,7 @@ use api_admin::proto::{
     Backend, BackendState, BackendUsage, BudgetUsage, Drain, GetBackendUsageRequest, GetRebalanceRequest,
     Health, ListBackendsRequest, ListDrainsRequest, Rebalance,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::{bytes, day, span};
 use raft_time::{Clock, SystemClock};
 
@@ -50,7 +50,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     Ok(Page::new("Backends", content).live())
 }
 
-fn summary(context: &ConsoleContext<'_>, backend: &Backend, is_cordoned: bool) -> Markup {
+fn summary(context: &ConsoleContext<'_>, backend: &Backend, is_cordoned: bool) -> Html {
     let link = |action, is_on: bool| {
         url(
             action,
@@ -96,7 +96,7 @@ fn summary(context: &ConsoleContext<'_>, backend: &Backend, is_cordoned: bool) -
     }
 }
 
-fn spaces(health: &Health) -> Markup {
+fn spaces(health: &Health) -> Html {
     let titles = [
         "Backend",
         ">Stored",
@@ -126,7 +126,7 @@ fn spaces(health: &Health) -> Markup {
     }
 }
 
-fn progress(drain: &Drain) -> Markup {
+fn progress(drain: &Drain) -> Html {
     html! {
         div.meter {
             progress aria-label="Drain progress" value=(drain.replicas.max(1).saturating_sub(drain.replicas_left)) max=(drain.replicas.max(1)) {}
@@ -139,7 +139,7 @@ fn progress(drain: &Drain) -> Markup {
     }
 }
 
-fn month(usage: &BackendUsage) -> Markup {
+fn month(usage: &BackendUsage) -> Html {
     html! {
         div.charts { @for budget in &usage.budgets { div { (curve(usage, budget)) } } }
         @if let Some((cost, forecast)) = usage.cost.zip(usage.cost_forecast) {
@@ -148,7 +148,7 @@ fn month(usage: &BackendUsage) -> Markup {
     }
 }
 
-fn curve(usage: &BackendUsage, budget: &BudgetUsage) -> Markup {
+fn curve(usage: &BackendUsage, budget: &BudgetUsage) -> Html {
     let format = |amount: f64| {
         if budget.unit == "bytes" {
             bytes(amount as u64)
@@ -198,7 +198,7 @@ fn curve(usage: &BackendUsage, budget: &BudgetUsage) -> Markup {
     }
 }
 
-fn rebalance(context: &ConsoleContext<'_>, plan: &Rebalance) -> Markup {
+fn rebalance(context: &ConsoleContext<'_>, plan: &Rebalance) -> Html {
     let left: u64 = plan.flows.iter().map(|flow| flow.bytes).sum();
     html! {
         p { (format!("Strategy {}; imbalance {:.0} %, threshold {:.0} %.", plan.strategy, plan.imbalance * 100.0, plan.threshold * 100.0)) }

@@ -5,7 +5,7 @@ use api_s3::port::{
     BucketName, Error, ListCursor, ListEntry, ListObjects, ListVersions, ListedVersion, VersionContent,
     Versioning,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::{bytes, moment, printable};
 use node_storage::objects::{BucketRights, granted_prefixes};
 use raft_machine::{Fault, ReadTables, queries};
@@ -29,7 +29,7 @@ pub(super) struct Browser<'a> {
     pub(super) versioning: Option<Versioning>,
     pub(super) has_lock: bool,
     rights: BucketRights,
-    public_badge: Markup,
+    public_badge: Html,
     undo_hint: String,
 }
 
@@ -61,7 +61,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
 
     let is_versioning_declared = declares_versioning(&context.tables(), bucket)?;
     let folder = folder_of(prefix);
-    let is_empty = rows.0.is_empty();
+    let is_empty = crate::html::is_blank(&rows);
     let content = html! {
         header.heading {
             (browser.breadcrumbs(folder))
@@ -95,7 +95,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
 }
 
 /// A path as a heading. `link` gives the address of each folder in it.
-pub(super) fn path_title(bucket: &str, path: &str, link: &dyn Fn(&str) -> String) -> Markup {
+pub(super) fn path_title(bucket: &str, path: &str, link: &dyn Fn(&str) -> String) -> Html {
     html! {
         h1.path {
             a href=(link("")) { (bucket) } span { "/" }
@@ -164,7 +164,7 @@ impl<'a> Browser<'a> {
     }
 
     /// The title: a key or folder with a link to each folder above it.
-    pub(super) fn breadcrumbs(&self, path: &str) -> Markup {
+    pub(super) fn breadcrumbs(&self, path: &str) -> Html {
         html! {
             div {
                 p { a href="buckets" { "Buckets" } " " (self.public_badge) }
@@ -174,7 +174,7 @@ impl<'a> Browser<'a> {
     }
 
     /// The rows of the requested page, and the link to the next.
-    async fn list(&self, prefix: &str) -> Result<(Markup, Option<String>), Problem> {
+    async fn list(&self, prefix: &str) -> Result<(Html, Option<String>), Problem> {
         let ConsoleContext { params, store, .. } = self.context;
         let keys = ListObjects {
             bucket: self.bucket.clone(),
@@ -233,7 +233,7 @@ impl<'a> Browser<'a> {
     }
 
     /// The prefixes that a confined key may list.
-    fn scopes(&self, within: &str) -> Markup {
+    fn scopes(&self, within: &str) -> Html {
         let prefixes = self
             .context
             .policy
@@ -241,7 +241,7 @@ impl<'a> Browser<'a> {
         html! { @for prefix in prefixes.iter().filter(|prefix| prefix.starts_with(within) && self.can(Action::List, prefix)) { (self.folder_row(prefix, name(prefix))) } }
     }
 
-    fn folder_row(&self, prefix: &str, label: Markup) -> Markup {
+    fn folder_row(&self, prefix: &str, label: Html) -> Html {
         let link = self.url(
             "browse",
             &[
@@ -252,7 +252,7 @@ impl<'a> Browser<'a> {
         html! { tr { th.folder scope="row" colspan=(if self.context.params.has("versions") { 5 } else { 4 }) { (self.pick(RowKind::Folder, prefix)) a href=(link) { (label) } } } }
     }
 
-    fn row(&self, entry: &ListEntry, shown: &dyn Fn(&str) -> Markup) -> Markup {
+    fn row(&self, entry: &ListEntry, shown: &dyn Fn(&str) -> Html) -> Html {
         let key = entry.key.as_str();
         html! {
             tr {
@@ -264,7 +264,7 @@ impl<'a> Browser<'a> {
         }
     }
 
-    pub(super) fn version_row(&self, listed: &ListedVersion, shown: &dyn Fn(&str) -> Markup) -> Markup {
+    pub(super) fn version_row(&self, listed: &ListedVersion, shown: &dyn Fn(&str) -> Html) -> Html {
         let (key, size, modified) = match &listed.content {
             VersionContent::Object(entry) => (entry.key.as_str(), Some(entry.size), entry.last_modified),
             VersionContent::DeleteMarker(key, at) => (key.as_str(), None, *at),
@@ -290,12 +290,12 @@ impl<'a> Browser<'a> {
         }
     }
 
-    fn download(&self, key: &str, version: &str) -> Markup {
+    fn download(&self, key: &str, version: &str) -> Html {
         html! { @if self.may(Permission::GetObject.of_version(!version.is_empty()), key) { a.button href=(self.url("data", &[("key", key), ("version", version)])) { "Download" } } }
     }
 
     /// With a value for `leave`, the browser goes to the object's folder afterwards.
-    pub(super) fn delete(&self, key: &str, version: &str, leave: &str) -> Markup {
+    pub(super) fn delete(&self, key: &str, version: &str, leave: &str) -> Html {
         let consequence = match version {
             "" => format!("“{key}” {}", self.fate()),
             _ => format!(
@@ -316,7 +316,7 @@ impl<'a> Browser<'a> {
     }
 
     /// The dialogs that copy and move the object or folder named by `fields`.
-    pub(super) fn copy_and_move(&self, what: &str, path: &str, fields: &[(&str, &str)]) -> Markup {
+    pub(super) fn copy_and_move(&self, what: &str, path: &str, fields: &[(&str, &str)]) -> Html {
         let form = || self.destination_fields(path);
         let is_current = fields
             .iter()
@@ -329,7 +329,7 @@ impl<'a> Browser<'a> {
         }
     }
 
-    fn destination_fields(&self, path: &str) -> Markup {
+    fn destination_fields(&self, path: &str) -> Html {
         html! {
             (input("Destination bucket", "to_bucket", self.bucket.as_str(), ""))
             (input("Destination path", "to", path, "Existing objects are never overwritten."))
@@ -345,7 +345,7 @@ impl<'a> Browser<'a> {
     }
 
     /// The checkbox of a row.
-    fn pick(&self, kind: RowKind, path: &str) -> Markup {
+    fn pick(&self, kind: RowKind, path: &str) -> Html {
         let folder = folder_of(self.context.params.get("prefix"));
         let relative = path.strip_prefix(folder).filter(|_| self.is_selectable());
         html! {
@@ -356,7 +356,7 @@ impl<'a> Browser<'a> {
     }
 
     /// `console.js` adds the ticked rows to these forms.
-    fn selection_bar(&self, folder: &str) -> Markup {
+    fn selection_bar(&self, folder: &str) -> Html {
         if !self.is_selectable() {
             return html! {};
         }
@@ -383,7 +383,7 @@ impl<'a> Browser<'a> {
         }
     }
 
-    fn folder_controls(&self, folder: &str) -> Markup {
+    fn folder_controls(&self, folder: &str) -> Html {
         let here = [("prefix", folder)];
         let can_list = self.can(Action::List, folder);
         html! {
@@ -403,7 +403,7 @@ impl<'a> Browser<'a> {
         }
     }
 
-    fn bucket_controls(&self, is_versioning_declared: bool) -> Markup {
+    fn bucket_controls(&self, is_versioning_declared: bool) -> Html {
         html! {
             a.button href=(self.url("properties", &[])) { "Properties" }
             // Object Lock keeps versioning enabled.
@@ -416,7 +416,7 @@ impl<'a> Browser<'a> {
         }
     }
 
-    fn delete_bucket(&self) -> Markup {
+    fn delete_bucket(&self) -> Html {
         let bucket = self.bucket.as_str();
         html! {
             @if self.rights.can_delete_bucket() && !self.context.policy.is_configured(bucket) {

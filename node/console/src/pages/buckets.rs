@@ -3,7 +3,7 @@
 use api_admin::proto::{Bucket, ListBucketsRequest};
 use api_s3::documents::Permission;
 use api_s3::port::{BucketName, ListBuckets};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_admin::handlers::buckets::by_names;
 use node_common::human::{bytes, moment};
 use node_storage::objects::{BucketRights, CreateBuckets, granted_prefixes, may_see, may_use};
@@ -137,7 +137,7 @@ async fn list(
     Ok((by_names(&context.tables(), &names)?, next))
 }
 
-fn shared_card(shared: &[(BucketName, Vec<String>)]) -> Markup {
+fn shared_card(shared: &[(BucketName, Vec<String>)]) -> Html {
     let rows = html! {
         @for (bucket, prefixes) in shared {
             @for prefix in prefixes {

@@ -4,7 +4,7 @@ use api_admin::proto::{
     Backend, BackendSpace, BackendState, BackendUsage, BudgetUsage, GetBackendUsageRequest, Health,
     ListBackendsRequest,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::{bytes, day};
 
 use crate::calls;
@@ -12,7 +12,7 @@ use crate::context::ConsoleContext;
 use crate::html::{badge, bar, card_with, count, table};
 use crate::problem::Problem;
 
-pub(super) async fn section(context: &ConsoleContext<'_>, health: &Health) -> Result<Markup, Problem> {
+pub(super) async fn section(context: &ConsoleContext<'_>, health: &Health) -> Result<Html, Problem> {
     let (backends, usage) = tokio::join!(
         context.call::<calls::ListBackends>(ListBackendsRequest {}),
         context.call::<calls::GetBackendUsage>(GetBackendUsageRequest::default())
@@ -20,7 +20,7 @@ pub(super) async fn section(context: &ConsoleContext<'_>, health: &Health) -> Re
     Ok(content(&backends?.backends, &usage?.backends, &health.spaces))
 }
 
-fn content(backends: &[Backend], usages: &[BackendUsage], spaces: &[BackendSpace]) -> Markup {
+fn content(backends: &[Backend], usages: &[BackendUsage], spaces: &[BackendSpace]) -> Html {
     let rows = html! {
         @for backend in backends.iter().filter(|backend| backend.state() != BackendState::Removed) {
             // A removed backend of the same name comes first.
@@ -40,7 +40,7 @@ fn content(backends: &[Backend], usages: &[BackendUsage], spaces: &[BackendSpace
     card_with("Backends", total_cost(usages), table("Backends", &titles, rows))
 }
 
-fn state(backend: &Backend) -> Markup {
+fn state(backend: &Backend) -> Html {
     html! {
         @if !backend.unusable_from.is_empty() { (badge("bad", "Failing")) }
         @else if backend.state() != BackendState::Active { (badge("info", format!("{:?}", backend.state()))) }
@@ -48,7 +48,7 @@ fn state(backend: &Backend) -> Markup {
 }
 
 /// Everything that the cluster keeps on the backend, against its quota or else its disk.
-fn space(backend: &Backend, space: Option<&BackendSpace>) -> Markup {
+fn space(backend: &Backend, space: Option<&BackendSpace>) -> Html {
     let backups = space.map_or(0, |space| space.backup_bytes);
     let used = backend.stored_bytes + backend.garbage_bytes + backups;
     let free = space.and_then(|space| space.free_bytes);
@@ -69,7 +69,7 @@ fn space(backend: &Backend, space: Option<&BackendSpace>) -> Markup {
     }
 }
 
-fn budgets(usage: &BackendUsage) -> Markup {
+fn budgets(usage: &BackendUsage) -> Html {
     html! {
         @if usage.budgets.iter().all(|budget| budget.limit.is_none()) { small { "None" } }
         @for budget in &usage.budgets {
@@ -78,7 +78,7 @@ fn budgets(usage: &BackendUsage) -> Markup {
     }
 }
 
-fn gauge(usage: &BackendUsage, budget: &BudgetUsage, limit: u64) -> Markup {
+fn gauge(usage: &BackendUsage, budget: &BudgetUsage, limit: u64) -> Html {
     let amount = if budget.unit == "bytes" { bytes } else { count };
     html! {
         div.gauge {
@@ -96,12 +96,12 @@ fn cost(usage: &BackendUsage) -> Option<(f64, f64)> {
     usage.cost.zip(usage.cost_forecast)
 }
 
-fn amounts(so_far: f64, forecast: f64) -> Markup {
+fn amounts(so_far: f64, forecast: f64) -> Html {
     html! { strong { (format!("{so_far:.2}")) } " " small { "so far, " (format!("{forecast:.2}")) " forecast" } }
 }
 
 /// Includes the backends that were removed during the month.
-fn total_cost(usages: &[BackendUsage]) -> Markup {
+fn total_cost(usages: &[BackendUsage]) -> Html {
     let costs = usages.iter().filter_map(cost);
     let total = costs.reduce(|sum, next| (sum.0 + next.0, sum.1 + next.1));
     html! {

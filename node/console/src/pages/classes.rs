@@ -1,7 +1,7 @@
 //! The storage classes on the page of the backends.
 
 use api_admin::proto::{ClassSummary, ListClassesRequest};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::bytes;
 
 use crate::calls;
@@ -10,7 +10,7 @@ use crate::html::{card, count, table};
 use crate::problem::Problem;
 
 /// Empty if no class is defined.
-pub(super) async fn section(context: &ConsoleContext<'_>) -> Result<Markup, Problem> {
+pub(super) async fn section(context: &ConsoleContext<'_>) -> Result<Html, Problem> {
     let list = context
         .call::<calls::ListClasses>(ListClassesRequest::default())
         .await?;
@@ -29,7 +29,7 @@ pub(super) async fn section(context: &ConsoleContext<'_>) -> Result<Markup, Prob
     Ok(card("Storage classes", table("Storage classes", &titles, rows)))
 }
 
-fn row(class: &ClassSummary) -> Markup {
+fn row(class: &ClassSummary) -> Html {
     html! {
         tr {
             th scope="row" { (class.name) }

@@ -1,6 +1,6 @@
 //! The deleted buckets that history can bring back.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::{bytes, moment};
 use raft_machine::history::{records_after, retained_bytes};
 
@@ -13,7 +13,7 @@ use crate::problem::Problem;
 const MAX_ROWS: usize = 100;
 
 /// Empty without an admin role, or if no name contains `search`.
-pub(super) async fn list(context: &ConsoleContext<'_>, search: &str) -> Result<Markup, Problem> {
+pub(super) async fn list(context: &ConsoleContext<'_>, search: &str) -> Result<Html, Problem> {
     if !context.may::<calls::ListHistory>() {
         return Ok(html! {});
     }

@@ -2,7 +2,7 @@
 
 use api_admin::proto::{AccessDecision, AccessExplanation, ExplainAccessRequest, ListUsersRequest, User};
 use api_s3::documents::Permission;
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_admin::handlers::explain::CREATE_BUCKET;
 use node_common::human::printable;
 use node_config::parse_size;
@@ -77,7 +77,7 @@ async fn explain(context: &ConsoleContext<'_>) -> Result<AccessExplanation, Prob
     context.call::<calls::ExplainAccess>(request).await
 }
 
-fn verdict(decision: &AccessDecision) -> Markup {
+fn verdict(decision: &AccessDecision) -> Html {
     let tone = if decision.allowed { "good" } else { "bad" };
     let title =
         html! { @if decision.allowed { "Allowed" } @else { "Denied" } " for " (name(&decision.caller)) };
@@ -99,7 +99,7 @@ fn actions() -> Vec<(&'static str, &'static str)> {
         .collect()
 }
 
-fn form(params: &Params, users: &[User]) -> Markup {
+fn form(params: &Params, users: &[User]) -> Html {
     let field = |label: &str, key: &str, hint: &str| input(label, key, params.get(key), hint);
     let has_details = DETAILS.iter().any(|key| !params.get(key).is_empty());
     let user_field = html! {

@@ -1,7 +1,7 @@
 //! Groups, and the rights of a user or group.
 
 use api_admin::proto::{Entity, EntityList, EntityName, ListEntitiesRequest};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_admin::handlers::teams::editable_rights;
 
 use crate::calls;
@@ -21,7 +21,7 @@ pub(super) async fn entities(context: &ConsoleContext<'_>, kind: &str) -> Result
     context.call::<calls::ListEntities>(request).await
 }
 
-pub(super) fn summary(entity: &Entity) -> Markup {
+pub(super) fn summary(entity: &Entity) -> Html {
     html! { @for (title, items) in entity.summary() { p { small { (title) ": " } (name(&items)) } } }
 }
 
@@ -75,7 +75,7 @@ fn target(action: &str, entity: &Entity) -> String {
     )
 }
 
-pub(super) fn rights(context: &ConsoleContext<'_>, entity: &Entity) -> Markup {
+pub(super) fn rights(context: &ConsoleContext<'_>, entity: &Entity) -> Html {
     let may_edit = context.may::<calls::ChangeEntity>();
     let target = target("edit-rights", entity);
     let row = |right: &str, field: &str, item: &str| {
@@ -100,7 +100,7 @@ pub(super) fn rights(context: &ConsoleContext<'_>, entity: &Entity) -> Markup {
         (dialog("Attach policy", &target, input("Policy", "attach", "", "")))
     } };
     let content = html! {
-        @if rows.0.is_empty() { (empty("No grants", "A grant opens a bucket or a folder.")) }
+        @if crate::html::is_blank(&rows) { (empty("No grants", "A grant opens a bucket or a folder.")) }
         @else { (table("Rights", &["Name", "Right", ""], rows)) }
         @for document in &entity.documents { (code_block(&format!("Inline policy {}", document.name), &document.text)) }
     };

@@ -1,6 +1,6 @@
 //! A bucket's history window and snapshots.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::{bytes, moment, span};
 use node_storage::objects::alias::snapshot_alias;
 use raft_time::{Clock, SystemClock};
@@ -68,7 +68,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     Ok(Page::new(title, content))
 }
 
-fn snapshots(context: &ConsoleContext<'_>, bucket: &BucketHistory) -> Result<Markup, Problem> {
+fn snapshots(context: &ConsoleContext<'_>, bucket: &BucketHistory) -> Result<Html, Problem> {
     let mut all = raft_machine::history::snapshots(&context.tables(), bucket.id)?;
     all.sort_by_key(|(_, snapshot)| snapshot.at.time);
     let rows = html! {

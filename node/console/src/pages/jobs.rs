@@ -1,7 +1,7 @@
 //! Background jobs.
 
 use api_admin::proto::{Job, JobAction, ListJobsRequest};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_admin::base::roles::Permission;
 use node_common::human::{bytes, moment};
 
@@ -45,7 +45,7 @@ fn purpose(job: &str) -> &'static str {
 const SWEEP_WARNING: &str = "This permanently deletes the replicas that no metadata refers to. After a rollback, they are \
     acknowledged writes. The status notes how many are known.";
 
-fn row(context: &ConsoleContext<'_>, job: &Job) -> Markup {
+fn row(context: &ConsoleContext<'_>, job: &Job) -> Html {
     let may = |action| context.has(Permission::for_job(&job.name, action));
     let link = |action| url(action, &[("name", &job.name)]);
     let rewrites = format!(

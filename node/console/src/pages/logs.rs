@@ -1,7 +1,7 @@
 //! The recent log lines and audit events of the node that serves the page.
 
 use api_admin::proto::{GetLogLevelRequest, ListLogLinesRequest, LogLine};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::moment;
 use serde_json::{Map, Value};
 
@@ -65,7 +65,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     Ok(Page::new("Logs", content).live())
 }
 
-fn row(LogLine { at_ms, level, line }: &LogLine) -> Markup {
+fn row(LogLine { at_ms, level, line }: &LogLine) -> Html {
     let tone = match level.as_str() {
         "error" => "bad",
         "warn" => "warn",

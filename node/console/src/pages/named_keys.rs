@@ -1,7 +1,7 @@
 //! The named keys of SSE-KMS: their list, and the page of one key.
 
 use api_admin::proto::{ListNamedKeysRequest, NamedKey, NamedKeyRequest, NamedKeyUsage};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::{bytes, list_or, moment};
 
 use crate::calls;
@@ -12,7 +12,7 @@ use crate::html::{
 };
 use crate::problem::Problem;
 
-pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Markup, Problem> {
+pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Html, Problem> {
     let list = context
         .call::<calls::ListNamedKeys>(ListNamedKeysRequest::default())
         .await?;
@@ -64,7 +64,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     Ok(Page::new(key.name, content))
 }
 
-fn state(key: &NamedKey) -> Markup {
+fn state(key: &NamedKey) -> Html {
     match (key.state.as_str(), key.destruction_ms) {
         ("scheduled", Some(due)) => html! { (badge("bad", "to be destroyed")) " " (moment(due)) },
         ("destroyed", Some(done)) => html! { (badge("", "destroyed")) " " (moment(done)) },
@@ -73,11 +73,11 @@ fn state(key: &NamedKey) -> Markup {
     }
 }
 
-fn protection(key: &NamedKey) -> Markup {
+fn protection(key: &NamedKey) -> Html {
     html! { @if let Some(transit) = &key.transit_key { "Transit key " (name(transit)) } @else { "Master key" } }
 }
 
-fn controls(context: &ConsoleContext<'_>, key: &NamedKey) -> Markup {
+fn controls(context: &ConsoleContext<'_>, key: &NamedKey) -> Html {
     let target = |action: &str| url(action, &[("name", &key.name)]);
     let is_enabled = key.state == "enabled";
     let is_disabled = key.state == "disabled";
@@ -102,7 +102,7 @@ fn controls(context: &ConsoleContext<'_>, key: &NamedKey) -> Markup {
     }
 }
 
-fn grants(context: &ConsoleContext<'_>, key: &NamedKey) -> Markup {
+fn grants(context: &ConsoleContext<'_>, key: &NamedKey) -> Html {
     let may_grant = key.state != "destroyed" && context.may::<calls::GrantNamedKey>();
     let users = key.users.iter().map(|user| ("user", user));
     let buckets = key.buckets.iter().map(|bucket| ("bucket", bucket));
@@ -129,7 +129,7 @@ fn grants(context: &ConsoleContext<'_>, key: &NamedKey) -> Markup {
     card_with("Grants", controls, content)
 }
 
-fn usage(buckets: &[NamedKeyUsage]) -> Markup {
+fn usage(buckets: &[NamedKeyUsage]) -> Html {
     if buckets.is_empty() {
         return empty("No data", "Nothing is encrypted under this key.");
     }

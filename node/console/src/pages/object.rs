@@ -3,7 +3,7 @@
 use api_admin::proto::{ObjectStat, ReplicaState, StatObjectRequest, StoredShard};
 use api_s3::documents::{MAX_OBJECT_TAGS, Permission, mode_name};
 use api_s3::port::{Encryption, Error, ListObjects, ListVersions, ObjectDetails, VersionContent};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_admin::handlers::objects::shard_of;
 use node_common::human::{bytes, moment, printable};
 use raft_time::{Clock, SystemClock};
@@ -99,7 +99,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     Ok(Page::new(file_name(key), content))
 }
 
-fn tags_card(browser: &Browser<'_>, key: &str, version: &str, tags: &[MetadataPair]) -> Markup {
+fn tags_card(browser: &Browser<'_>, key: &str, version: &str, tags: &[MetadataPair]) -> Html {
     let may = |permission: Permission| browser.may(permission.of_version(!version.is_empty()), key);
     // The form would drop tags that it cannot show.
     if tags.is_empty() && !may(Permission::GetObjectTagging) {
@@ -125,7 +125,7 @@ fn active_retention(attributes: &ObjectAttributes) -> Option<Retention> {
 }
 
 /// The forms name `version`, so that they never lock content that was written after the page was shown.
-fn lock_card(browser: &Browser<'_>, key: &str, version: &str, attributes: &ObjectAttributes) -> Markup {
+fn lock_card(browser: &Browser<'_>, key: &str, version: &str, attributes: &ObjectAttributes) -> Html {
     let may = |permission: Permission| browser.may(permission, key);
     let target = |action: &str| browser.url(action, &[("key", key)]);
     let retention = active_retention(attributes);
@@ -174,7 +174,7 @@ async fn read_start(context: &ConsoleContext<'_>, object: &ObjectRef) -> Result<
     Ok(start)
 }
 
-fn text_preview(start: Result<Vec<u8>, Error>, is_cut: bool) -> Markup {
+fn text_preview(start: Result<Vec<u8>, Error>, is_cut: bool) -> Html {
     let start = match start {
         Ok(start) => start,
         Err(error) => return empty("Cannot read the object", Problem::from(error).message),
@@ -193,7 +193,7 @@ fn text_preview(start: Result<Vec<u8>, Error>, is_cut: bool) -> Markup {
     }
 }
 
-async fn versions(context: &ConsoleContext<'_>, browser: &Browser<'_>, key: &str) -> Result<Markup, Problem> {
+async fn versions(context: &ConsoleContext<'_>, browser: &Browser<'_>, key: &str) -> Result<Html, Problem> {
     let keys = ListObjects {
         bucket: browser.bucket.clone(),
         prefix: key.to_owned(),
@@ -221,7 +221,7 @@ async fn versions(context: &ConsoleContext<'_>, browser: &Browser<'_>, key: &str
     })
 }
 
-async fn load_replicas(context: &ConsoleContext<'_>, request: StatObjectRequest) -> Result<Markup, Problem> {
+async fn load_replicas(context: &ConsoleContext<'_>, request: StatObjectRequest) -> Result<Html, Problem> {
     let stat = context.call::<calls::StatObject>(request).await?;
     let blobs: Vec<_> = stat
         .blobs
@@ -233,7 +233,7 @@ async fn load_replicas(context: &ConsoleContext<'_>, request: StatObjectRequest)
     Ok(replicas(&stat, &shards))
 }
 
-fn replicas(stat: &ObjectStat, shards: &[StoredShard]) -> Markup {
+fn replicas(stat: &ObjectStat, shards: &[StoredShard]) -> Html {
     if stat.blobs.is_empty() {
         return empty(
             "No replicas",

@@ -3,7 +3,7 @@
 use api_admin::proto::{
     Activity, ActivityInterval, ClusterStatus, GetActivityRequest, Health, NodeStatus, RestorableSpan, Role,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::{bytes, moment, span};
 use raft_machine::{Fault, ReadTables, history, queries};
 
@@ -44,11 +44,11 @@ impl Totals {
 
 /// What the page shows besides the status. A part that fails hides no other.
 struct Parts {
-    capacity: Result<Markup, Problem>,
+    capacity: Result<Html, Problem>,
     totals: Result<Totals, Problem>,
     activity: Result<Activity, Problem>,
-    invited: Result<Markup, Problem>,
-    invite_form: Markup,
+    invited: Result<Html, Problem>,
+    invite_form: Html,
 }
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
@@ -82,7 +82,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     Ok(Page::new("Overview", content(&status, &redundancy, parts)).live())
 }
 
-fn content(status: &ClusterStatus, redundancy: &Health, parts: Parts) -> Markup {
+fn content(status: &ClusterStatus, redundancy: &Health, parts: Parts) -> Html {
     let voters = || {
         status
             .nodes
@@ -115,11 +115,11 @@ fn content(status: &ClusterStatus, redundancy: &Health, parts: Parts) -> Markup 
     }
 }
 
-fn or_notice(title: &str, part: Result<Markup, Problem>) -> Markup {
+fn or_notice(title: &str, part: Result<Html, Problem>) -> Html {
     part.unwrap_or_else(|problem| notice("warn", title, problem.message))
 }
 
-fn stored(totals: &Totals) -> Markup {
+fn stored(totals: &Totals) -> Html {
     html! {
         (tile("Stored", bytes(totals.bytes), html! {
             (count(totals.objects)) @if totals.objects == 1 { " object, " } @else { " objects, " } (bytes(totals.backend_bytes)) " on backends"
@@ -128,7 +128,7 @@ fn stored(totals: &Totals) -> Markup {
     }
 }
 
-fn restorable(restorable: Option<&RestorableSpan>) -> Markup {
+fn restorable(restorable: Option<&RestorableSpan>) -> Html {
     let Some(restorable) = restorable else {
         return tile("Restorable span", "None", "There is no automatic backup");
     };
@@ -139,7 +139,7 @@ fn restorable(restorable: Option<&RestorableSpan>) -> Markup {
     tile("Restorable span", length, range)
 }
 
-fn traffic(activity: &Activity) -> Markup {
+fn traffic(activity: &Activity) -> Html {
     let seconds = activity.interval_ms as f64 / 1e3;
     let chart = |title, value: &dyn Fn(&ActivityInterval) -> f64, format: &dyn Fn(f64) -> String| {
         let last = activity.intervals.len().saturating_sub(1).max(1) as f64;
@@ -176,7 +176,7 @@ fn traffic(activity: &Activity) -> Markup {
     }
 }
 
-fn row(node: &NodeStatus) -> Markup {
+fn row(node: &NodeStatus) -> Html {
     let role = match node.role() {
         _ if !node.reachable => badge("bad", "Unreachable"),
         Role::Leader => badge("info", "Leader"),

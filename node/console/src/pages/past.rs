@@ -2,7 +2,7 @@
 
 use api_s3::port::{BucketName, ListCursor, ListObjects, ListPage};
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::{bytes, moment};
 use node_storage::objects::alias::{snapshot_alias, time_alias};
 use raft_time::{Clock, SystemClock};
@@ -129,11 +129,11 @@ impl<'a> Past<'a> {
         self.bucket.url(page, &[point.as_slice(), fields].concat())
     }
 
-    fn restore(&self, label: &str, fields: &[(&str, &str)]) -> Markup {
+    fn restore(&self, label: &str, fields: &[(&str, &str)]) -> Html {
         html! { @if self.context.may::<calls::PlanRestore>() { a.button href=(self.url("restore-past", fields)) { (label) } } }
     }
 
-    fn listing(&self, page: &ListPage, prefix: &str) -> Markup {
+    fn listing(&self, page: &ListPage, prefix: &str) -> Html {
         let folder = folder_of(prefix);
         let shown = |key: &str| {
             name(
@@ -164,7 +164,7 @@ impl<'a> Past<'a> {
             .as_ref()
             .map(|after| self.url("past", &[("prefix", prefix), ("after", &after.0)]));
         html! {
-            @if !rows.0.is_empty() { (table("Objects in the past", &["Name", ">Size", "Modified", ""], rows)) }
+            @if !crate::html::is_blank(&rows) { (table("Objects in the past", &["Name", ">Size", "Modified", ""], rows)) }
             @else if next.is_some() || self.context.params.has("after") { (empty("No objects on this page", "Other pages may have some.")) }
             @else { (empty("Nothing here at that time", "Try another time or prefix.")) }
             (next_page(next))

@@ -2,7 +2,7 @@
 
 use api_s3::documents::Permission;
 use api_s3::port::{BucketSettings, Error};
-use maud::{Markup, html};
+use maud::{Html, html};
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::Declaration;
 
@@ -15,7 +15,7 @@ use crate::context::ConsoleContext;
 use crate::html::{Page, url};
 use crate::problem::Problem;
 
-type Card = (Permission, fn(&BucketView<'_>, &BucketSettings) -> Markup);
+type Card = (Permission, fn(&BucketView<'_>, &BucketSettings) -> Html);
 
 const WIDE: &[Card] = &[
     (Permission::GetBucketPolicy, policy::card),
@@ -51,7 +51,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let events = Box::pin(notifications::card(&view)).await?;
     let narrow = render(&view, NARROW).await?;
     let holders = reach::of_bucket(context, bucket.as_str()).await;
-    if wide.0.is_empty() && events.0.is_empty() && narrow.0.is_empty() {
+    if crate::html::is_blank(&wide) && crate::html::is_blank(&events) && crate::html::is_blank(&narrow) {
         return Err(Error::AccessDenied.into());
     }
     let content = html! {
@@ -67,7 +67,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     Ok(Page::new(format!("{bucket} properties"), content))
 }
 
-async fn render(view: &BucketView<'_>, cards: &[Card]) -> Result<Markup, Error> {
+async fn render(view: &BucketView<'_>, cards: &[Card]) -> Result<Html, Error> {
     let mut shown = Vec::new();
     for (permission, card) in cards {
         match view.context.store.settings(view.bucket, *permission).await {

@@ -1,13 +1,13 @@
 //! The cards that list what a user can reach, and who can reach a bucket.
 
 use api_admin::proto::ListAccessRequest;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::calls;
 use crate::context::ConsoleContext;
 use crate::html::{card, name, prose, table};
 
-pub(super) async fn of_user(context: &ConsoleContext<'_>, user: &str) -> Markup {
+pub(super) async fn of_user(context: &ConsoleContext<'_>, user: &str) -> Html {
     let request = ListAccessRequest {
         user: Some(user.to_owned()),
         ..ListAccessRequest::default()
@@ -15,7 +15,7 @@ pub(super) async fn of_user(context: &ConsoleContext<'_>, user: &str) -> Markup 
     Box::pin(access_card(context, "What this user can reach", request)).await
 }
 
-pub(super) async fn of_bucket(context: &ConsoleContext<'_>, bucket: &str) -> Markup {
+pub(super) async fn of_bucket(context: &ConsoleContext<'_>, bucket: &str) -> Html {
     let request = ListAccessRequest {
         bucket: Some(bucket.to_owned()),
         ..ListAccessRequest::default()
@@ -24,7 +24,7 @@ pub(super) async fn of_bucket(context: &ConsoleContext<'_>, bucket: &str) -> Mar
 }
 
 /// Empty if the login may not list access. A failure stays in the card, so that the page can still revoke access.
-async fn access_card(context: &ConsoleContext<'_>, title: &str, request: ListAccessRequest) -> Markup {
+async fn access_card(context: &ConsoleContext<'_>, title: &str, request: ListAccessRequest) -> Html {
     if !context.may::<calls::ListAccess>() {
         return html! {};
     }

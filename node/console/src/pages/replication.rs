@@ -1,7 +1,7 @@
 //! The replicated buckets on the list of buckets.
 
 use api_admin::proto::ListReplicationRequest;
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::span;
 
 use crate::calls;
@@ -10,7 +10,7 @@ use crate::html::{badge, card, count, name, table};
 use crate::problem::Problem;
 
 /// Only for admins, because a problem can quote the destination.
-pub(super) async fn section(context: &ConsoleContext<'_>, search: &str) -> Result<Markup, Problem> {
+pub(super) async fn section(context: &ConsoleContext<'_>, search: &str) -> Result<Html, Problem> {
     if !context.may::<calls::ListReplication>() {
         return Ok(html! {});
     }

@@ -1,6 +1,6 @@
 //! The issuers and roles of single sign-on.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::span;
 use node_config::{AllowedBuckets, BucketCreation, IssuerSettings, RoleSettings};
 use node_identity::grants::oidc_settings;
@@ -51,7 +51,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     Ok(Page::new("Sign-on", content))
 }
 
-fn issuer_row(issuer: &IssuerSettings) -> Markup {
+fn issuer_row(issuer: &IssuerSettings) -> Html {
     html! {
         tr {
             th scope="row" { (name(&issuer.name)) }
@@ -63,7 +63,7 @@ fn issuer_row(issuer: &IssuerSettings) -> Markup {
     }
 }
 
-fn role_row(role: &RoleSettings, public: &PublicBuckets) -> Markup {
+fn role_row(role: &RoleSettings, public: &PublicBuckets) -> Html {
     let status = match (role.disabled, role.stamp) {
         (true, _) => badge("warn", "Disabled"),
         (false, None) => badge("warn", "Issuer disabled"),
@@ -92,7 +92,7 @@ fn buckets(role: &RoleSettings) -> Vec<String> {
     }
 }
 
-fn rights(role: &RoleSettings, public: &PublicBuckets) -> Markup {
+fn rights(role: &RoleSettings, public: &PublicBuckets) -> Html {
     let has_all = matches!(role.allowed, AllowedBuckets::All);
     let actions: Vec<_> = role.scope.actions.iter().map(|action| action.name()).collect();
     html! {

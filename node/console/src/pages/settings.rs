@@ -26,7 +26,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let content = html! {
         (heading("Settings", format!("Revision {}, applied on {} through {}", settings.revision, moment(settings.taken_ms), settings.taken_by), html! {}))
         (card("Drift", html! {
-            @if rows.0.is_empty() { (empty("No drift", "Every node's configuration file matches the cluster settings.")) } @else {
+            @if crate::html::is_blank(&rows) { (empty("No drift", "Every node's configuration file matches the cluster settings.")) } @else {
                 (table("Drift", &["Node", "Key", "In the cluster", "In its file"], rows))
                 footer { small { (prose("The cluster's value is in effect. Correct the file and reload, or use `holdfast admin cluster settings apply`.")) } }
             }

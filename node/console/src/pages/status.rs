@@ -1,14 +1,14 @@
 //! The summary and findings of `holdfast admin status`, at the top of Overview and Backends.
 
 use api_admin::proto::{Health, StatusFinding};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::findings::groups::{self, Group, Line, Reported};
 use node_common::findings::sentences;
 
 use super::safety;
 use crate::html::{badge, prose};
 
-pub(super) fn section(health: &Health) -> Markup {
+pub(super) fn section(health: &Health) -> Html {
     let Some(assessment) = &health.assessment else {
         return html! {};
     };
@@ -47,7 +47,7 @@ fn reported(finding: &StatusFinding) -> Reported<'_> {
 }
 
 /// One line for the first cause, which unfolds to the other causes, the consequences and the remedy.
-fn folded(group: &Group<'_>) -> Markup {
+fn folded(group: &Group<'_>) -> Html {
     let Some((first, others)) = group.causes.split_first() else {
         return html! {};
     };
@@ -70,7 +70,7 @@ fn folded(group: &Group<'_>) -> Markup {
     }
 }
 
-fn message(line: &Line<'_>) -> Markup {
+fn message(line: &Line<'_>) -> Html {
     html! {
         @if !line.nodes.is_empty() { strong { (line.nodes.join(", ")) ": " } }
         (prose(line.what)) " " small { "[" (line.code) "]" }

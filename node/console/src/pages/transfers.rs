@@ -1,7 +1,7 @@
 //! The progress of migrations, imports and exports.
 
 use api_admin::proto::{ListRunsRequest, ListSkippedRequest, Transfer, TransferStatus};
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_common::human::{bytes, span};
 
 use crate::bucket_settings::PublicBuckets;
@@ -78,7 +78,7 @@ fn is_running(transfer: &Transfer) -> bool {
     !matches!(transfer.state.as_str(), "done" | "cancelled")
 }
 
-fn state(transfer: &Transfer) -> Markup {
+fn state(transfer: &Transfer) -> Html {
     // An import may leave its objects at the store.
     let is_incomplete = transfer.skipped > 0 || transfer.kind == "migrate" && transfer.left_objects > 0;
     match transfer.state.as_str() {
@@ -97,7 +97,7 @@ fn summary(
     run: &TransferStatus,
     transfer: &Transfer,
     public: &PublicBuckets,
-) -> Markup {
+) -> Html {
     let options = run.options.clone().unwrap_or_default();
     let direction = match transfer.kind.as_str() {
         "export" => "Export to ",
@@ -123,7 +123,7 @@ fn summary(
     }
 }
 
-fn progress(run: &TransferStatus, transfer: &Transfer) -> Markup {
+fn progress(run: &TransferStatus, transfer: &Transfer) -> Html {
     let amount = |objects: u64, size: u64| format!("{} ({})", count(objects), bytes(size));
     let total = transfer.copied_bytes.saturating_add(transfer.left_bytes);
     let verify = format!(

@@ -2,7 +2,7 @@
 
 use api_admin::proto::{EntityName, ListUsersRequest, User, UserAccessKey};
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use node_admin::handlers::users::editable_state;
 use node_common::human::{bytes, list_or, moment};
 use node_config::format_size;
@@ -41,7 +41,7 @@ pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                 td { (user.role) }
                 td.wrap {
                     @let rights = entities.iter().find(|entity| entity.name == user.name).map(groups::summary).unwrap_or_default();
-                    (public.list_or(&user.buckets, if rights.0.is_empty() { "own only" } else { "" }))
+                    (public.list_or(&user.buckets, if crate::html::is_blank(&rights) { "own only" } else { "" }))
                     (rights)
                 }
                 td.number { (user.keys.len()) }
@@ -63,7 +63,7 @@ pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     Ok(Page::new("Users", content))
 }
 
-async fn people(context: &ConsoleContext<'_>) -> Result<Markup, Problem> {
+async fn people(context: &ConsoleContext<'_>) -> Result<Html, Problem> {
     let people = context
         .call::<calls::ListPeople>(Default::default())
         .await?
@@ -148,7 +148,7 @@ async fn find(context: &ConsoleContext<'_>) -> Result<User, Problem> {
     }
 }
 
-fn status(user: &User) -> Markup {
+fn status(user: &User) -> Html {
     match (user.file_managed, user.disabled) {
         (true, _) => badge("", "In the settings"),
         (_, true) => badge("warn", "Disabled"),
@@ -156,14 +156,14 @@ fn status(user: &User) -> Markup {
     }
 }
 
-fn quota(user: &User) -> Markup {
+fn quota(user: &User) -> Html {
     html! {
         @if user.quota_bytes > 0 { (bar("Quota used", user.used_bytes, user.quota_bytes)) }
         span { (bytes(user.used_bytes)) @if user.quota_bytes > 0 { " of " (bytes(user.quota_bytes)) } }
     }
 }
 
-fn settings(user: &User) -> Markup {
+fn settings(user: &User) -> Html {
     let roles = [
         ("none", "None"),
         ("viewer", "Viewer"),
@@ -179,7 +179,7 @@ fn settings(user: &User) -> Markup {
     }
 }
 
-pub(super) fn key_form() -> Markup {
+pub(super) fn key_form() -> Html {
     html! {
         (input("Description", "description", "", ""))
         fieldset { legend { "Allows" } @for action in Action::ALL { (checkbox(action.name(), action.name(), true)) } }
@@ -193,7 +193,7 @@ pub(super) fn key_form() -> Markup {
 }
 
 /// All of [`KEY_COLUMNS`] but the controls.
-pub(super) fn key_cells(key: &UserAccessKey) -> Markup {
+pub(super) fn key_cells(key: &UserAccessKey) -> Html {
     html! {
         th scope="row" { code { (key.id) } br; small { (name(&key.description)) } }
         td { (badge(if key.status == "active" { "good" } else { "warn" }, &key.status)) }
@@ -203,7 +203,7 @@ pub(super) fn key_cells(key: &UserAccessKey) -> Markup {
     }
 }
 
-fn key_row(key: &UserAccessKey, seen: &str, may_edit: bool) -> Markup {
+fn key_row(key: &UserAccessKey, seen: &str, may_edit: bool) -> Html {
     let link = |action, on| url(action, &[("name", &key.id), ("on", on), ("seen", seen)]);
     let graces = [
         ("0", "Delete it now"),

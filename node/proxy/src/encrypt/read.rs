@@ -190,7 +190,7 @@ impl Encrypting {
         let selected = select(&request, &layout)?;
         let range = selected.clone().unwrap_or(0..layout.size());
         if is_get {
-            let opened = Some(response).filter(|_| !is_partial);
+            let opened = (!is_partial).then_some(response);
             response = self.decrypt(&stored, format, &layout, &range, opened).await?;
         }
         *response.status_mut() = if selected.is_some() {

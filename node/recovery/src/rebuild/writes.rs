@@ -331,13 +331,14 @@ impl Walk<'_> {
         let Lookup::Object(object) = null else {
             return Ok(None);
         };
-        Ok(Some(FindingRecord {
-            blob: blobs_of(&view, &object)?.first().copied(),
-            size: Some(object.size),
-            written: Some(object.modified),
-            ..write.finding(format!("by {}", write.id()))
-        })
-        .filter(|_| object.version.incarnation <= backup.incarnation))
+        Ok(
+            (object.version.incarnation <= backup.incarnation).then_some(FindingRecord {
+                blob: blobs_of(&view, &object)?.first().copied(),
+                size: Some(object.size),
+                written: Some(object.modified),
+                ..write.finding(format!("by {}", write.id()))
+            }),
+        )
     }
 
     /// No footer tells whether an upload was completed, or with which parts.

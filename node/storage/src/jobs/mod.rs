@@ -153,7 +153,7 @@ pub struct Jobs {
 
 /// Why a step of a job did not succeed. It is tried again at the job's next turn.
 #[derive(Debug, thiserror::Error)]
-enum JobError {
+pub(crate) enum JobError {
     /// The state could not be read.
     #[error(transparent)]
     Fault(#[from] raft_machine::Fault),

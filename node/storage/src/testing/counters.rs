@@ -43,7 +43,7 @@ impl Recorder for Counters {
         let values = key.labels().map(|label| label.value().to_owned()).collect();
         let mut all = self.0.lock();
         let count = all.entry((key.name().to_owned(), values)).or_default();
-        Counter::from_arc(Arc::clone(count))
+        Counter::from_arc(count.clone())
     }
 
     fn register_gauge(&self, _: &Key, _: &Metadata<'_>) -> Gauge {

@@ -157,12 +157,12 @@ impl Model {
             }
             ReleaseSubject::Blobs(list) => {
                 let end = (after as usize + limit).min(list.blobs.len());
-                for place in after as usize..end {
+                for (place, &blob) in list.blobs[..end].iter().enumerate().skip(after as usize) {
                     // This reference is gone: the release has come past it.
                     self.releases
                         .entry(row)
                         .and_modify(|release| release.after = place as u64 + 1);
-                    self.bury_if_unreferenced(list.blobs[place], row.index);
+                    self.bury_if_unreferenced(blob, row.index);
                 }
                 if end == list.blobs.len() {
                     Step::Finished

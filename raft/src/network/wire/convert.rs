@@ -371,7 +371,10 @@ mod tests {
         let mut request = AskForVote::new(Vote::new(6, 2), Some(log_id(4, 9)));
         let ordinary = VoteRequest::from(request.clone());
         assert!(!ordinary.leadership_transfer);
-        assert_eq!(AskForVote::<TypeConfig>::try_from(ordinary).as_ref(), Ok(&request));
+        assert_eq!(
+            AskForVote::<TypeConfig>::try_from(ordinary).as_ref(),
+            Ok(&request)
+        );
 
         request.leadership_transfer_from = Some(old_leader);
         let transfer = VoteRequest::from(request.clone());

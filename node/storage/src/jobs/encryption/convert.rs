@@ -109,8 +109,9 @@ impl<const ENCRYPT: bool> Job for Convert<ENCRYPT> {
             walked = Box::pin(run.walk(&mut progress)) => walked,
             () = interrupted => Ok(()),
         };
-        self.delay =
-            Some((10 * began.age()).clamp(RETRY_AFTER, LONGEST_DELAY)).filter(|_| shared.may_run(job));
+        self.delay = shared
+            .may_run(job)
+            .then_some((10 * began.age()).clamp(RETRY_AFTER, LONGEST_DELAY));
         progress.save(shared, job).await.and(walked)
     }
 
@@ -279,7 +280,7 @@ impl Run<'_> {
             }
             Err(error) => {
                 metrics::counter!(metric, "status" => "error").increment(1);
-                let key = Some(key.as_str()).filter(|_| self.shared.times.logs_object_keys);
+                let key = self.shared.times.logs_object_keys.then_some(key.as_str());
                 let version = object.version;
                 let error = chain(&error);
                 tracing::warn!(bucket = %name, key, %version, error, "cannot convert an object");

@@ -23,7 +23,7 @@ use crate::replicas::{UnsentAttempt, VerifiedReplica, commit};
 #[derive(Debug)]
 pub(super) enum CodingError {
     /// This source failed or is damaged.
-    Source(AttemptAddress, JobError),
+    Source(Box<AttemptAddress>, JobError),
     /// Reading failed, and no single source is the cause.
     Read(JobError),
     /// This target did not take a file of this length.

@@ -54,7 +54,7 @@ impl StripeReader {
         address: AttemptAddress,
         coding: Coding,
     ) -> Result<Self, CodingError> {
-        let failed = |error| CodingError::Source(address, error);
+        let failed = |error| CodingError::Source(Box::new(address), error);
         let layout = shard_layout(transfer.blob, transfer.content, coding)?;
         let backends = &transfer.shared.backends;
         let is_streamed = backends.allows_connections(address.backend, layout.data() + 1);
@@ -96,7 +96,7 @@ impl StripeReader {
             let opened = transfer
                 .open_file(address, &file_of(transfer.content, replica))
                 .await;
-            let body = opened.map_err(|error| CodingError::Source(address, error))?;
+            let body = opened.map_err(|error| CodingError::Source(Box::new(address), error))?;
             inputs.push(Input {
                 address,
                 index: shard.index.into(),
@@ -168,7 +168,8 @@ impl Input {
         while taken.len() < length {
             if self.buffered.is_empty() {
                 let next = self.next_piece(transfer).await;
-                let Some(piece) = next.map_err(|error| CodingError::Source(self.address, error))? else {
+                let Some(piece) = next.map_err(|error| CodingError::Source(Box::new(self.address), error))?
+                else {
                     break;
                 };
                 self.buffered = piece;
@@ -197,7 +198,7 @@ impl Input {
     }
 
     fn corrupt(&self, transfer: &BlobTransfer<'_>, what: String) -> CodingError {
-        CodingError::Source(self.address, transfer.corrupt(self.address, what))
+        CodingError::Source(Box::new(self.address), transfer.corrupt(self.address, what))
     }
 }
 

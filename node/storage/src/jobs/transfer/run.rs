@@ -261,7 +261,7 @@ impl Run {
         let mut skipped = std::mem::take(&mut step.skipped);
         skipped.sort_by(|one, other| one.key.cmp(&other.key));
         for SkippedRecord { key, reason } in &skipped {
-            let key = Some(key.as_str()).filter(|_| self.shared.times.logs_object_keys);
+            let key = self.shared.times.logs_object_keys.then_some(key.as_str());
             tracing::warn!(store = %self.row.spec.store, key, reason = reason.as_str(), "a transfer has skipped an object");
         }
         while skipped.len() > TRANSFER_KEYS {

@@ -63,7 +63,7 @@ impl Recorder for Meter {
             "holdfast_raft_log_syncs_total" => &self.log_syncs,
             _ => return Counter::noop(),
         };
-        Counter::from_arc(Arc::clone(total))
+        Counter::from_arc(total.clone())
     }
 
     fn register_gauge(&self, _: &Key, _: &Metadata<'_>) -> Gauge {

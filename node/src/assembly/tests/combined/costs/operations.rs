@@ -57,7 +57,7 @@ impl Rig<'_> {
             self.send(&format!("PUT /data/status{number}"), BODY);
             self.world.node().catch_up();
             samples.push(self.meter.during(|| {
-                crate::cli::captured::run_with_code(&line).unwrap();
+                let (_exit_code, _output) = crate::cli::captured::run_with_code(&line).unwrap();
             }));
         }
         median(&samples)

@@ -217,7 +217,7 @@ impl RepairTask {
 
     async fn coding_failed(&mut self, error: CodingError) -> Result<Flow, JobError> {
         match error {
-            CodingError::Source(address, error) => self.unread(address, &error).await,
+            CodingError::Source(address, error) => self.unread(*address, &error).await,
             CodingError::Target(target, stored, error) => self.refused(target, stored, error),
             CodingError::Read(error) => {
                 self.fail(&error);
