@@ -543,18 +543,7 @@ pub fn binary() -> PathBuf {
     if let Some(named) = std::env::var_os(BINARY) {
         return named.into();
     }
-    let test = std::env::current_exe().expect("the path of the test");
-    let folder = test
-        .parent()
-        .and_then(Path::parent)
-        .expect("the folder of the build");
-    let binary = folder.join("holdfast");
-    assert!(
-        binary.exists(),
-        "{} is missing; build it with `cargo build -p node`",
-        binary.display()
-    );
-    binary
+    cluster_tests_kit::build::binary("holdfast").expect("the binary; build it with `cargo build -p node`")
 }
 
 fn new_key(path: &Path) -> PathBuf {

@@ -5,8 +5,8 @@ use std::process::Command;
 #[test]
 #[ignore = "takes minutes; for who changes the benchmark, after `cargo build -p node`"]
 fn every_part_over_providers_gives_its_figures() {
-    let test = std::env::current_exe().unwrap();
-    let build = test.ancestors().nth(2).unwrap();
+    let binary = cluster_tests_kit::build::binary("holdfast-bench").unwrap();
+    let build = binary.parent().unwrap();
     let arguments = "suite --holdfast ./holdfast --state-size unused --out bench-smoke --seconds 1 --rounds 1 --objects 100 \
                      --mebibytes 16 --only provider-small,provider-huge,moves,background";
     let mut bench = Command::new(build.join("holdfast-bench"));
@@ -26,8 +26,8 @@ fn every_part_over_providers_gives_its_figures() {
 #[test]
 #[ignore = "takes minutes, and needs MinIO, rclone with `serve s3` and `cargo build --workspace --bins`"]
 fn distant_gives_every_row() {
-    let test = std::env::current_exe().unwrap();
-    let build = test.ancestors().nth(2).unwrap();
+    let binary = cluster_tests_kit::build::binary("holdfast-bench").unwrap();
+    let build = binary.parent().unwrap();
     let arguments = "suite --holdfast ./holdfast --state-size unused --out bench-smoke-distant --objects 100 --only distant";
     let mut bench = Command::new(build.join("holdfast-bench"));
     bench.current_dir(build).args(arguments.split(' '));
@@ -48,8 +48,8 @@ fn distant_gives_every_row() {
 #[test]
 #[ignore = "needs GNU time and `cargo build --workspace --bins`"]
 fn restore_drill_uses_listings() {
-    let test = std::env::current_exe().unwrap();
-    let build = test.ancestors().nth(2).unwrap();
+    let binary = cluster_tests_kit::build::binary("holdfast-bench").unwrap();
+    let build = binary.parent().unwrap();
     let arguments = "suite --holdfast ./holdfast --state-size ./raft-state-size --out bench-smoke-restore \
                      --objects 2500 --only restore-drill";
     let mut bench = Command::new(build.join("holdfast-bench"));
@@ -63,8 +63,8 @@ fn restore_drill_uses_listings() {
 #[test]
 #[ignore = "takes a minute, after `cargo build --workspace --bins`"]
 fn init_cluster_parts_give_their_figures() {
-    let test = std::env::current_exe().unwrap();
-    let build = test.ancestors().nth(2).unwrap();
+    let binary = cluster_tests_kit::build::binary("holdfast-bench").unwrap();
+    let build = binary.parent().unwrap();
     let arguments = "suite --holdfast ./holdfast --state-size unused --out bench-smoke-init --rounds 1 --objects 300 \
                      --buckets 20 --servers holdfast --rows put-4k --only peers,small-objects,buckets";
     let mut bench = Command::new(build.join("holdfast-bench"));
@@ -84,8 +84,8 @@ fn init_cluster_parts_give_their_figures() {
 #[test]
 #[ignore = "needs rclone and `cargo build --workspace --bins`"]
 fn bucket_comparisons_give_their_figures() {
-    let test = std::env::current_exe().unwrap();
-    let build = test.ancestors().nth(2).unwrap();
+    let binary = cluster_tests_kit::build::binary("holdfast-bench").unwrap();
+    let build = binary.parent().unwrap();
     let arguments = "suite --holdfast ./holdfast --state-size unused --out bench-smoke-history --seconds 1 --rounds 1 \
                      --objects 12000 --mebibytes 16 --only history,sites,kms";
     let mut bench = Command::new(build.join("holdfast-bench"));

@@ -2,6 +2,7 @@
 
 #![allow(clippy::expect_used, clippy::panic, reason = "test helpers fail by panicking")]
 
+pub mod build;
 pub mod data;
 pub mod process;
 pub mod replica;

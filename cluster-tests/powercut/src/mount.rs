@@ -1,6 +1,6 @@
 //! Mount options and mount errors.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -80,19 +80,12 @@ impl MountOptions {
         if let Some(path) = std::env::var_os(BINARY_ENV).map(PathBuf::from) {
             return Self::existing(path, BINARY_ENV);
         }
-        let test = std::env::current_exe().map_err(|error| MountError::BinaryNotFound(error.to_string()))?;
-        // A test lies in `<target>/<profile>/deps`, an example in `examples`, a binary one above.
-        let above = test
-            .parent()
-            .and_then(Path::parent)
-            .map(|dir| dir.join(BINARY_NAME));
-        let beside = test.parent().map(|dir| dir.join(BINARY_NAME));
-        let found = above.into_iter().chain(beside).find(|path| path.is_file());
+        let found = cluster_tests_kit::build::binary(BINARY_NAME);
         found.map(Self::with_binary).ok_or_else(|| {
-            MountError::BinaryNotFound(format!(
-                "not built beside {}; cargo build --package cluster-tests-powercut --bins builds it",
-                test.display()
-            ))
+            MountError::BinaryNotFound(
+                "not built with the tests; cargo build --package cluster-tests-powercut --bins builds it"
+                    .to_owned(),
+            )
         })
     }
 

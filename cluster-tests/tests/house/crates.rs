@@ -99,7 +99,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         &["api-s3", "node-crypto", "raft-types", KIT],
     ),
     (INTERPOSE, &[]),
-    ("cluster-tests-powercut", &[]),
+    ("cluster-tests-powercut", &[KIT]),
     ("cluster-tests-provider", &[]),
     (
         "cluster-tests-bench",
