@@ -32,7 +32,7 @@ pub async fn attach_to(call: impl Future<Output = Response>) -> Response {
     for value in warnings
         .iter()
         .take(LIMIT)
-        .flat_map(|warning| HeaderValue::try_from(format!("{warning:.600}")))
+        .flat_map(|warning| HeaderValue::try_from(format!("{warning:.600}").into_bytes()))
     {
         response.headers_mut().append(HEADER, value);
     }
@@ -68,6 +68,15 @@ pub fn print_new(metadata: &tonic::metadata::MetadataMap, printed: &[String]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn non_ascii_warning_is_attached() {
+        let call = attach_to(async {
+            add(["prefix café".to_owned()]);
+            Response::default()
+        });
+        assert_eq!(call.await.headers()[HEADER].as_bytes(), "prefix café".as_bytes());
+    }
 
     #[tokio::test]
     async fn warnings_reach_the_enclosing_response() {

@@ -254,7 +254,7 @@ fn not_modified<R>(info: ObjectInfo) -> Result<Reply<R>, S3Error> {
         (CACHE_CONTROL, info.metadata.cache_control),
         (EXPIRES, info.metadata.expires),
     ] {
-        if let Some(Ok(value)) = value.map(HeaderValue::try_from) {
+        if let Some(Ok(value)) = value.map(|value| HeaderValue::try_from(value.into_bytes())) {
             reply.headers.insert(name, value);
         }
     }

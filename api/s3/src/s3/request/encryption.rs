@@ -87,7 +87,7 @@ pub(crate) fn write_kms(response: &mut HeaderMap, kms: Option<&KmsEncryption>) {
     let Some(kms) = kms else { return };
     response.insert(SSE, HeaderValue::from_static("aws:kms"));
     for (name, value) in [(KMS_KEY, &kms.key_id), (KMS_CONTEXT, &kms.context)] {
-        if let Some(Ok(value)) = value.as_deref().map(HeaderValue::from_str) {
+        if let Some(Ok(value)) = value.as_deref().map(str::as_bytes).map(HeaderValue::from_bytes) {
             response.insert(name, value);
         }
     }

@@ -133,9 +133,10 @@ fn system_headers(metadata: &ObjectMetadata) -> [Option<(HeaderName, &String)>; 
 /// Writes an object's metadata as response headers. An entry that is not a valid header (it was stored through another
 /// interface) is counted in `x-amz-missing-meta`, as on AWS, and does not fail the read.
 pub(crate) fn write_metadata(headers: &mut HeaderMap, metadata: ObjectMetadata) {
+    // `HeaderValue` accepts non-ASCII text only as bytes.
     if let Some(Ok(location)) = metadata
         .reserved(reserved::WEBSITE_REDIRECT)
-        .map(HeaderValue::from_str)
+        .map(|location| HeaderValue::from_bytes(location.as_bytes()))
     {
         headers.insert(WEBSITE_REDIRECT, location);
     }
@@ -148,7 +149,7 @@ pub(crate) fn write_metadata(headers: &mut HeaderMap, metadata: ObjectMetadata) 
         expires,
         user,
     } = metadata;
-    let content_type = content_type.and_then(|value| HeaderValue::try_from(value).ok());
+    let content_type = content_type.and_then(|value| HeaderValue::try_from(value.into_bytes()).ok());
     headers.insert(CONTENT_TYPE, content_type.unwrap_or(DEFAULT_CONTENT_TYPE));
     let system = [
         (CONTENT_ENCODING, content_encoding),
@@ -159,7 +160,7 @@ pub(crate) fn write_metadata(headers: &mut HeaderMap, metadata: ObjectMetadata) 
     ];
     let mut missing = 0_u32;
     for (name, value) in system {
-        match value.map(HeaderValue::try_from) {
+        match value.map(|value| HeaderValue::try_from(value.into_bytes())) {
             None => {}
             Some(Ok(value)) => {
                 headers.insert(name, value);
@@ -282,6 +283,17 @@ mod tests {
             ("x-amz-meta-word", b"=?UTF-8?B?w6k=?="),
         ];
         assert_eq!(answer, map(&expected));
+    }
+
+    #[test]
+    fn non_ascii_type_and_redirect_are_returned() {
+        let sent: &[(&str, &[u8])] = &[
+            ("content-type", "text/plain; name=é".as_bytes()),
+            ("x-amz-website-redirect-location", "/é".as_bytes()),
+        ];
+        let mut response = HeaderMap::new();
+        write_metadata(&mut response, read(sent, "").unwrap());
+        assert_eq!(response, map(sent));
     }
 
     #[test]

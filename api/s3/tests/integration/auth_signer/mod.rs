@@ -277,7 +277,7 @@ impl Sent {
     pub(crate) fn try_parts(&self) -> Result<Parts, http::Error> {
         let mut request = Request::builder().method(self.method.as_str()).uri(&self.target);
         for (name, value) in &self.headers {
-            request = request.header(name, value);
+            request = request.header(name, value.as_bytes());
         }
         Ok(request.body(())?.into_parts().0)
     }

@@ -10,7 +10,7 @@ use crate::body_wire::support::{MAXIMUM, SIGNED, SIGNED_TRAILER, UNSIGNED, UNSIG
 fn spec(headers: &[(&str, &str)], kind: BodyKind) -> Result<BodySpec, SpecError> {
     let mut request = Request::builder().method("PUT").uri("/bucket/key");
     for (name, value) in headers {
-        request = request.header(*name, *value);
+        request = request.header(*name, value.as_bytes());
     }
     let parts = request.body(()).unwrap().into_parts().0;
     BodySpec::parse(&parts, PayloadMode::Unsigned, kind, MAXIMUM)

@@ -216,12 +216,12 @@ fn respond<R>(
             ("key", key.as_str()),
             ("etag", &format!("\"{}\"", stored.etag.as_str())),
         ];
-        HeaderValue::try_from(format!(
+        let target = format!(
             "{url}{}{}{fragment}",
             if url.contains('?') { '&' } else { '?' },
             serde_urlencoded::to_string(result).ok()?
-        ))
-        .ok()
+        );
+        HeaderValue::try_from(target.into_bytes()).ok()
     });
     let mut reply = match fields.get("success_action_status").map(|status| &**status) {
         _ if redirect.is_some() => Reply::empty(StatusCode::SEE_OTHER),
