@@ -78,7 +78,7 @@ struct Server {
 impl Server {
     fn linked(dialect: Dialect) -> Self {
         Self {
-            title: "s3s-fs 0.14".to_owned(),
+            title: "s3s-fs 0.17".to_owned(),
             remote: None,
             dialect,
             many_keys: dialect == Dialect::Plain,
