@@ -25,8 +25,9 @@ pub(crate) fn reply(status: StatusCode, kind: &'static str, body: impl Into<Byte
 
 pub(crate) fn redirect(location: &str) -> Result<Reply, Problem> {
     let mut response = reply(StatusCode::SEE_OTHER, "text/plain", "");
-    response
-        .headers_mut()
-        .insert(LOCATION, location.parse().map_err(Problem::invalid)?);
+    response.headers_mut().insert(
+        LOCATION,
+        http::HeaderValue::from_bytes(location.as_bytes()).map_err(Problem::invalid)?,
+    );
     Ok(response)
 }

@@ -141,7 +141,7 @@ impl Cors {
         ];
         let set = headers.into_iter().filter(|(_, value)| !value.is_empty());
         Some(
-            set.filter_map(|(name, value)| Some((name, HeaderValue::try_from(value).ok()?)))
+            set.filter_map(|(name, value)| Some((name, HeaderValue::try_from(value.into_bytes()).ok()?)))
                 .collect(),
         )
     }

@@ -110,8 +110,8 @@ impl Vault {
             TokenSource::File(path) => node_config::read_text(path, node_config::MAX_TOKEN_FILE_BYTES)
                 .map_err(|error| format!("cannot read token_file {}: {error}", path.display()))?,
         });
-        let mut token =
-            HeaderValue::try_from(token.trim()).map_err(|_| "the token contains invalid characters")?;
+        let mut token = HeaderValue::from_bytes(token.trim().as_bytes())
+            .map_err(|_| "the token contains invalid characters")?;
         token.set_sensitive(true);
         let mut headers = HeaderMap::new();
         headers.insert("x-vault-token", token);
@@ -120,7 +120,10 @@ impl Vault {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         headers.insert(USER_AGENT, HeaderValue::from_static(https::USER_AGENT));
         if let Some(namespace) = &self.config.namespace {
-            headers.insert("x-vault-namespace", HeaderValue::from_str(namespace)?);
+            headers.insert(
+                "x-vault-namespace",
+                HeaderValue::from_bytes(namespace.as_bytes())?,
+            );
         }
         Ok(headers)
     }

@@ -88,7 +88,7 @@ async fn post_to(
         .header(CONTENT_TYPE, content_type)
         .header(USER_AGENT, https::USER_AGENT);
     if let Some(token) = &client.access.token {
-        request = request.header(AUTHORIZATION, format!("Bearer {}", token.as_str()));
+        request = request.header(AUTHORIZATION, format!("Bearer {}", token.as_str()).into_bytes());
     } else if let Some((user, password)) = &client.access.login {
         let login = STANDARD.encode(format!("{user}:{}", password.as_str()));
         request = request.header(AUTHORIZATION, format!("Basic {login}"));

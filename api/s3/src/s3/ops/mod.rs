@@ -179,7 +179,7 @@ fn quoted(etag: &ETag) -> Result<HeaderValue, S3Error> {
     quoted.push('"');
     quoted.push_str(etag.as_str());
     quoted.push('"');
-    HeaderValue::try_from(quoted).map_err(|_| ErrorCode::InternalError.into())
+    HeaderValue::try_from(quoted.into_bytes()).map_err(|_| ErrorCode::InternalError.into())
 }
 
 fn write_etag(headers: &mut HeaderMap, etag: &ETag) -> Result<(), S3Error> {

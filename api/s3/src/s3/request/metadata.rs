@@ -208,11 +208,9 @@ impl Overrides {
                 continue;
             };
             // Line breaks and other control characters would begin another header.
-            let value = HeaderValue::from_str(value)
-                .or_else(|_| HeaderValue::from_bytes(value.as_bytes()))
-                .map_err(|_| {
-                    S3Error::invalid_argument(parameter, value, "The value cannot stand in a header.")
-                })?;
+            let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| {
+                S3Error::invalid_argument(parameter, value, "The value cannot stand in a header.")
+            })?;
             overrides.push((header, value));
         }
         Ok(Self(overrides))
