@@ -36,7 +36,8 @@ pub(super) struct State {
 }
 
 pub(super) fn new_key() -> EncodingKey {
-    EncodingKey::from_ec_der(&rcgen::KeyPair::generate().unwrap().serialize_der())
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+    EncodingKey::from_ec_der(&key.serialize_der())
 }
 
 impl TestIssuer {
