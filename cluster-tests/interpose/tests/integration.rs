@@ -104,7 +104,8 @@ fn an_idle_runtime_reports_its_next_timer() {
         assert_eq!(SystemTime::now(), UNIX_EPOCH + 91 * DAY);
         assert_eq!(ready(&[kernel.epoll.get()]), [false]);
         runtime.spawn(async {});
-        assert_eq!(ready(&[kernel.epoll.get()]), [true]);
+        // The simulator finds a task from outside there.
+        assert_eq!(runtime.metrics().global_queue_depth(), 1);
     });
 }
 

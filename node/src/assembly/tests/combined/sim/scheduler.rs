@@ -1,6 +1,9 @@
 //! Decides which runtime runs next, and skips the time in which none can.
 //!
 //! Tasks and destructors call back into the scheduler, so it holds no borrow while it runs or drops anything.
+//!
+//! Between two steps, tokio does not signal a runtime's `epoll`. So a task that is woken from outside is found in the
+//! runtime's queue, and before time is skipped, each runtime that may have gained a timer reports its deadline again.
 
 use std::backtrace::Backtrace;
 use std::cell::{Cell, RefCell};
@@ -42,9 +45,11 @@ struct Slot {
     handle: Handle,
     /// `None` while it runs.
     runtime: Option<Box<Runtime>>,
-    /// Readable when a socket is ready or a task was woken from outside. Negative before the first step.
+    /// Readable when a socket is ready. Negative before the first step.
     epoll: RawFd,
     due: u64,
+    /// Whether code outside it may have set one of its timers since it reported `due`.
+    is_due_stale: bool,
 }
 
 /// A job of a thread pool.
@@ -221,6 +226,7 @@ impl Scheduler {
             runtime: Some(Box::new(runtime)),
             epoll: -1,
             due: 0,
+            is_due_stale: false,
         };
         self.slots.borrow_mut().insert(id, slot);
         (id, handle)
@@ -264,6 +270,7 @@ impl Scheduler {
         let _process = self.switch_to(&job.process);
         let _runtime = job.handle.as_ref().map(Handle::enter);
         (job.work)();
+        self.mark_stale(|slot| Rc::ptr_eq(&slot.process, &job.process));
         true
     }
 
@@ -271,6 +278,7 @@ impl Scheduler {
     fn run_step(&self, id: u64) {
         let take = |slot: &mut Slot| {
             slot.due = 0;
+            slot.is_due_stale = false;
             (Rc::clone(&slot.process), slot.runtime.take().unwrap())
         };
         let Some((process, runtime)) = self.slots.borrow_mut().get_mut(&id).map(take) else {
@@ -322,7 +330,8 @@ impl Scheduler {
         let epolls: Vec<_> = slots.values().map(|slot| slot.epoll).collect();
         let mut ids = Vec::new();
         for ((id, slot), is_ready) in slots.iter().zip(cluster_tests_interpose::ready(&epolls)) {
-            if is_ready || slot.due <= self.elapsed() {
+            let has_woken_task = slot.handle.metrics().global_queue_depth() > 0;
+            if is_ready || has_woken_task || slot.due <= self.elapsed() {
                 ids.push(*id);
             }
         }
@@ -347,6 +356,8 @@ impl Scheduler {
             has_run = true;
         }
         for id in self.runnable() {
+            let process = self.slots.borrow().get(&id).map(|slot| Rc::as_ptr(&slot.process));
+            self.mark_stale(|slot| Some(Rc::as_ptr(&slot.process)) == process);
             self.run_step(id);
             has_run = true;
         }
@@ -355,7 +366,27 @@ impl Scheduler {
         has_run
     }
 
+    fn mark_stale(&self, matches: impl Fn(&Slot) -> bool) {
+        for slot in self.slots.borrow_mut().values_mut() {
+            slot.is_due_stale |= matches(slot);
+        }
+    }
+
+    /// Call it only when nothing can run, so that these steps run no task.
+    fn refresh_deadlines(&self) {
+        let stale: Vec<_> = self
+            .slots
+            .borrow()
+            .iter()
+            .filter_map(|(id, slot)| slot.is_due_stale.then_some(*id))
+            .collect();
+        for id in stale {
+            self.run_step(id);
+        }
+    }
+
     fn skip_idle_time(&self, end: u64) {
+        self.refresh_deadlines();
         let timer = self
             .slots
             .borrow()
@@ -373,6 +404,7 @@ impl Scheduler {
 
     pub(super) fn sleep(&self, time: Duration) {
         let end = self.elapsed() + millis(time);
+        self.mark_stale(|_| true);
         while self.elapsed() <= end {
             if !self.run_round() {
                 if self.elapsed() == end {
@@ -389,11 +421,12 @@ impl Scheduler {
         let woken = Arc::new(Woken(AtomicBool::new(true)));
         let waker = Waker::from(Arc::clone(&woken));
         loop {
-            if woken.0.swap(false, Ordering::Relaxed)
-                && let Poll::Ready(value) = poll(&mut Context::from_waker(&waker))
-            {
-                self.raise_failure();
-                return value;
+            if woken.0.swap(false, Ordering::Relaxed) {
+                if let Poll::Ready(value) = poll(&mut Context::from_waker(&waker)) {
+                    self.raise_failure();
+                    return value;
+                }
+                self.mark_stale(|_| true);
             }
             assert!(
                 self.elapsed() < end,
