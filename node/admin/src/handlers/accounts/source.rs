@@ -59,6 +59,8 @@ impl SourceBucket {
             Document::PublicAccessBlock => {
                 self.add_stored(name, BucketDocumentKind::PublicAccessBlock, text)?;
             }
+            // SeaweedFS responds with an empty value if the bucket has none.
+            Document::OwnershipControls if text.contains("<ObjectOwnership></") => {}
             Document::OwnershipControls => self.add_stored(name, BucketDocumentKind::Ownership, text)?,
             Document::Website if text.contains("<IndexDocument>") || text.contains("<RedirectAll") => {
                 return Err("it is not copied; put the website configuration again".to_owned());
