@@ -102,7 +102,12 @@ async fn versions_split_across_pages_are_freed() {
         return;
     };
     let store = Store::real("real", &server);
-    let cluster = Cluster::start_over(1, &[&store], "").await;
+    let mut cluster = Cluster::prepare_over(1, &[&store], "").await;
+    // A hedged put leaves garbage of its own.
+    cluster
+        .node(0)
+        .configure("server:\n", "server:\n  extra_requests: false\n");
+    cluster.run_all().await;
     let (node, client, provider) = (cluster.node(0), &cluster.client(0), &backend::client_of(&server));
     node.admin(&["jobs", "pause", "collect"]).await.unwrap();
     client.put("/bucket", "").await.expect(200);

@@ -194,6 +194,8 @@ impl Bucket {
     /// Waits until the cluster counts what the provider lists. The audit cannot tell: it reads folders.
     async fn until_counted(&self, cluster: &Cluster) {
         wait::until("counters that equal the listing", PATIENCE, || async {
+            // A killed leader can leave a finished replica without a row, which only a requested sweep deletes.
+            cluster.node(0).delete_kept_replicas().await;
             let (count, bytes) = self.attempts().await?;
             assert!(count > 0, "there is nothing to compare");
             let rows = ask(cluster, &["backends", "list"]).await?;
