@@ -350,7 +350,11 @@ impl Node {
     pub(super) fn reload(&self, files: &[PathBuf]) {
         for (slot, file) in self.slots.iter().zip(files) {
             let Some(member) = slot.member() else { continue };
-            let config = load(file);
+            let mut config = load(file);
+            // As the supervisor does, update the credentials that the backends have shared since the start.
+            let secrets = member.running.config.lock().node.backend_secrets.clone();
+            secrets.update(&config.node.backend_secrets);
+            config.node.backend_secrets = secrets;
             member.catch_up();
             let host = member.runtime.enter();
             member.running.reconfigure_node(&config.node).unwrap();
