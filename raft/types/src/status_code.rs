@@ -8,7 +8,7 @@ use std::time::Duration;
 pub enum Severity {
     /// `status` exits with an error, and alerts fire.
     Problem,
-    /// It is only shown.
+    /// It is only shown, unless it is marked [for alerts](Code::alerts).
     Note,
 }
 
@@ -23,7 +23,12 @@ impl Severity {
 }
 
 macro_rules! catalogue {
-    ($($code:ident = $name:literal, $severity:ident, after $seconds:literal, $meaning:literal => $remedy:literal;)*) => {
+    (@is_marked) => { false };
+    (@is_marked alert) => { true };
+    ($(
+        $code:ident = $name:literal, $severity:ident $(with $mark:ident)?, after $seconds:literal,
+        $meaning:literal => $remedy:literal;
+    )*) => {
         /// A kind of problem or note. Status lists findings in this order, so causes come before symptoms.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Code {
@@ -42,6 +47,12 @@ macro_rules! catalogue {
             /// Whether it is a problem or a note.
             pub const fn severity(self) -> Severity {
                 match self { $(Self::$code => Severity::$severity,)* }
+            }
+
+            /// Whether alerts report it: every problem, and the notes that warn of a coming one.
+            pub const fn alerts(self) -> bool {
+                let is_marked = match self { $(Self::$code => catalogue!(@is_marked $($mark)?),)* };
+                is_marked || matches!(self.severity(), Severity::Problem)
             }
 
             /// How long a node must observe the condition before it reports it.
@@ -453,7 +464,7 @@ catalogue! {
     DeletionsWaiting = "deletions-waiting", Note, after 0,
         "After a cold start, deletions at providers and shared directories wait until a running original could have objected."
         => "Wait. If the cluster is no copy, `holdfast admin jobs held --resume deletions` ends the wait.";
-    KitMissing = "kit-missing", Note, after 0,
+    KitMissing = "kit-missing", Note with alert, after 0,
         "No recovery kit was written."
         => "Run `holdfast admin backups recovery-kit FILE`.";
     LoginsDiffer = "logins-differ", Note, after 0,
@@ -465,10 +476,10 @@ catalogue! {
     ProviderScrubbedInFull = "provider-scrubbed-in-full", Note, after 0,
         "Each scrub cycle downloads all replicas from a provider."
         => "If it bills for downloads, set `integrity.scrubber_mode` to `sample`.";
-    BudgetForecast = "budget-forecast", Note, after 0,
+    BudgetForecast = "budget-forecast", Note with alert, after 0,
         "A budget will run out before its month ends."
         => "See `holdfast admin backends usage`, and raise the budget with `holdfast admin backends set`.";
-    CostForecast = "cost-forecast", Note, after 0,
+    CostForecast = "cost-forecast", Note with alert, after 0,
         "The month is forecast to cost more than `cost.monthly_limit`."
         => "See what costs most with `holdfast admin backends usage`. Only budgets and quotas stop spending.";
     ProviderUnchecked = "provider-unchecked", Note, after 0,
