@@ -87,7 +87,8 @@ pub(crate) async fn transfer(
     let mut progress = Progress::of(form)?;
     let (keys, mut has_more) = selection.next_keys(context, &mut progress).await?;
     let so_far = |progress: &Progress| {
-        let (done, total) = (count(progress.done), count(progress.total()));
+        let done = count(progress.done);
+        let total = count(progress.total());
         format!("Objects {verb}: {done} of {total}.")
     };
     let deadline = Instant::now() + STEP_TIME;

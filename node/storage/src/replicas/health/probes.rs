@@ -37,7 +37,7 @@ pub struct ProbeSchedule {
 }
 
 impl ProbeSchedule {
-    /// Whether a probe may be sent. `longest` is asked anew, so that a raised budget shortens the wait.
+    /// Whether a probe may be sent. `longest` is called each time, so that a raised budget shortens the wait.
     pub fn is_due(&self, longest: impl FnOnce() -> Duration) -> bool {
         self.is_requested
             || self
