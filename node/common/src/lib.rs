@@ -10,6 +10,7 @@ pub mod allowance;
 pub mod audit;
 mod automation;
 mod budget;
+mod cache_size;
 mod cipher_time;
 mod classes;
 pub mod dates;
@@ -27,6 +28,7 @@ mod url;
 
 pub use automation::{AutomationSettings, Webhook, event_type, selects_event};
 pub use budget::{Billing, Budget, BudgetSettings, CostSettings, UsageFlush};
+pub use cache_size::CacheSize;
 pub use cipher_time::CipherTime;
 pub use classes::{ClassDefinition, ClassSettings, CompressionPolicy, CompressionSettings};
 pub use failure::{Failure, chain};

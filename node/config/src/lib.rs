@@ -52,7 +52,7 @@ pub use render::effective::{Difference, Effective, REDACTED, TakesEffect};
 pub use render::reference::reference_page;
 pub use schema::access::{BucketSettings, UserSettings};
 pub use schema::backup::BackupConfig;
-pub use schema::cache::CacheConfig;
+pub use schema::cache::{CacheConfig, parse_cache_size, set_cache_size};
 pub use schema::cluster::ClusterConfig;
 pub use schema::jobs::{GarbageSettings, SessionSettings, UploadSettings};
 pub use schema::metadata::MetadataConfig;

@@ -109,6 +109,9 @@ pub struct About {
     /// The ids of the backends that keep refusing its writes for lack of space. Empty from release 0.7.0.
     #[prost(uint32, repeated, tag = "47")]
     pub full_backends: Vec<u32>,
+    /// Its read cache. Release 0.7.0 sends none.
+    #[prost(message, optional, tag = "60")]
+    pub cache: Option<CacheReport>,
     /// What its jobs have done since it leads; nothing of a follower.
     #[prost(message, repeated, tag = "110")]
     pub jobs: Vec<JobReport>,
@@ -139,6 +142,18 @@ pub struct Note {
     label: FindingLabel,
     #[prost(string, tag = "2")]
     what: String,
+}
+
+/// The capacity of a node's read cache, in bytes; 0 for a tier that is off.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct CacheReport {
+    /// The value of `cache.size` that the node has finished applying, even if its own keys override it.
+    #[prost(string, tag = "1")]
+    pub setting: String,
+    #[prost(uint64, tag = "2")]
+    pub memory_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub disk_bytes: u64,
 }
 
 /// The space that a client's write needs.

@@ -226,6 +226,8 @@ fn drift(present: &ClusterSettings, file: &ClusterSettings) -> Result<Vec<Drift>
     let file = partial.as_ref().unwrap_or(file);
     let mut changes = present.changes_to(file)?;
     changes.retain(|change| !v0_6::is_implied(&change.key, present, file));
+    // A file that does not mention the cache's size leaves it to `admin backends cache`.
+    changes.retain(|change| change.key != "cache.size" || change.after.is_some());
     if partial.is_none() && !present.credentials.is_empty() {
         mark_node_keys(&mut changes, file);
     }

@@ -37,6 +37,7 @@ pub fn storage_policy(settings: &ClusterSettings, own: &raft_types::NodeName) ->
         billed_egress: settings.billed_egress.clone(),
         self_hosted: settings.self_hosted.clone(),
         cost: settings.cost.clone(),
+        cache: settings.cache,
         size_limits: settings.size_limits.clone(),
         buckets: settings.bucket_policies.clone(),
         classes: settings.classes.clone(),

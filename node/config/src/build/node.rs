@@ -157,9 +157,16 @@ fn max_staleness(root: &RootKeys, findings: &mut Diagnostics) -> Option<Duration
 
 fn cache(root: &RootKeys, findings: &mut Diagnostics) -> crate::CacheConfig {
     let keys = &root.cache;
-    let config = crate::CacheConfig::from_keys(keys, keys.max_size.is_given());
-    if !keys.enabled.is_given() && (keys.max_size.is_given() || keys.dir.is_given()) {
-        findings.warning(keys.path(), "has no effect without `enabled: true`");
+    let config = crate::CacheConfig::from_keys(
+        keys,
+        keys.enabled.is_given(),
+        keys.max_size.is_given(),
+        keys.disk_size.is_given(),
+    );
+    // A managed file does not show the cluster's size.
+    let may_have_size = keys.size.is_given() || root.is_managed();
+    if !may_have_size && !keys.enabled.is_given() && (keys.max_size.is_given() || keys.dir.is_given()) {
+        findings.warning(keys.path(), "has no effect without `enabled: true` or cache.size");
     } else if config.enabled && config.max_size.min(config.max_object_size) == 0 {
         findings.warning(
             keys.path(),
@@ -168,8 +175,11 @@ fn cache(root: &RootKeys, findings: &mut Diagnostics) -> crate::CacheConfig {
     } else if keys.max_object_size.is_given() && config.max_object_size > config.max_size / 4 {
         findings.warning(keys.max_object_size.path(), "is limited to a quarter of max_size");
     }
-    if keys.disk_size.is_given() && !keys.dir.is_given() {
-        findings.warning(keys.disk_size.path(), "has no effect without cache.dir");
+    if !may_have_size && keys.disk_size.is_given() && !keys.dir.is_given() {
+        findings.warning(
+            keys.disk_size.path(),
+            "has no effect without cache.dir or cache.size",
+        );
     }
     config
 }

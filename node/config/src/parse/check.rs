@@ -287,7 +287,7 @@ impl<'a> Check<'a> {
                 })
             }
             (Form::Flag, Raw::Bool(_, flag)) => Ok(Value::Flag(*flag)),
-            (Form::Count(..) | Form::Size(..), Raw::Num(..)) => {
+            (Form::Count(..) | Form::Size(..) | Form::SizeOrAuto(..), Raw::Num(..)) => {
                 let read =
                     |text: String| read(form, &text).map_err(|why| format!("{text} is invalid: {why}"));
                 number_text(raw).map_or_else(|| Err(expected(form).to_owned()), read)
@@ -304,7 +304,9 @@ impl<'a> Check<'a> {
             (Form::Time(..) | Form::TimeOrOff(_), Raw::Num(..)) if raw.to_u128() == Some(0) => {
                 read(form, "0")
             }
-            (Form::Choice(_) | Form::TimeOrOff(_), Raw::Bool(_, flag)) => read(form, &flag.to_string()),
+            (Form::Choice(_) | Form::TimeOrOff(_) | Form::SizeOrAuto(..), Raw::Bool(_, flag)) => {
+                read(form, &flag.to_string())
+            }
             _ => Err(expected(form).to_owned()),
         };
         result.unwrap_or_else(|message| {

@@ -142,6 +142,11 @@ fn form(form: Form) -> String {
         Form::Decimal => "decimal number".to_owned(),
         Form::Size(low, u64::MAX) => format!("size from {}", format_size(low)),
         Form::Size(low, high) => format!("size, {} to {}", format_size(low), format_size(high)),
+        Form::SizeOrAuto(low, high) => format!(
+            "size, {} to {}, or `auto` or `off`",
+            format_size(low),
+            format_size(high)
+        ),
         Form::Time(low, high) => format!("duration, {} to {}", format_duration(low), format_duration(high)),
         Form::TimeOrOff(high) => format!("duration up to {}, or `off`", format_duration(high)),
         Form::Address => "address".to_owned(),

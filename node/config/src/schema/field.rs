@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use node_common::targets::Sasl;
-use node_common::{ScrubMode, Shortage};
+use node_common::{CacheSize, ScrubMode, Shortage};
 use node_planner::RoutingStrategy;
 use raft_types::records::{AdminRole, StorageClass, Versioning};
 
@@ -173,6 +173,7 @@ field_types! {
     u64: Number { Value::Count(n) | Value::Size(n) => *n } else 0;
     u32: Number { Value::Count(n) | Value::Size(n) => Self::try_from(*n).unwrap_or_default() } else 0;
     usize: Number { Value::Count(n) | Value::Size(n) => Self::try_from(*n).unwrap_or_default() } else 0;
+    CacheSize: SizeOrAuto { Value::Choice(_) => Self::Auto, Value::Size(n @ 1..) => Self::Bytes(*n) } else Self::Off;
     f64: Ratio { Value::Ratio(ratio) => *ratio } else 0.0;
     Duration: Time { Value::Time(time) => *time } else Self::ZERO;
     String: Text { Value::Text(text) => text.clone() } else Self::new();

@@ -112,6 +112,8 @@ pub(crate) enum Form {
     Decimal,
     /// A number of bytes between the two, both included.
     Size(u64, u64),
+    /// Like `Size`, or `auto`, or zero. `off` is stored as zero.
+    SizeOrAuto(u64, u64),
     /// A duration between the two, both included.
     Time(Duration, Duration),
     /// A duration up to this, where zero or `off` disables something. `off` is stored as `0s`, which older nodes parse.
@@ -141,6 +143,7 @@ pub(crate) enum Kind {
     Secret,
     Flag,
     Number,
+    SizeOrAuto,
     Ratio,
     Time,
     Address,
@@ -159,6 +162,7 @@ impl Form {
             Self::Secret | Self::Secrets => Kind::Secret,
             Self::Flag => Kind::Flag,
             Self::Count(..) | Self::Size(..) => Kind::Number,
+            Self::SizeOrAuto(..) => Kind::SizeOrAuto,
             Self::Ratio | Self::Decimal => Kind::Ratio,
             Self::Time(..) | Self::TimeOrOff(_) => Kind::Time,
             Self::Address | Self::Endpoint => Kind::Address,
@@ -447,8 +451,8 @@ section! {
         integrity: IntegrityKeys = key(Form::Section(IntegrityKeys::KEYS));
         /// The part of the monthly budgets that optional background work may use.
         housekeeping: HousekeepingKeys = key(Form::Section(HousekeepingKeys::KEYS));
-        /// The read cache of this node.
-        cache: CacheKeys = key(Form::Section(CacheKeys::KEYS)).local();
+        /// The read cache. `size` is for the cluster; the other keys override it on one node.
+        cache: CacheKeys = key(Form::Section(CacheKeys::KEYS));
         /// Object expiration rules.
         lifecycle: LifecycleKeys = key(Form::Section(LifecycleKeys::KEYS));
         /// Repetition of imports.

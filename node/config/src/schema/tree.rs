@@ -72,7 +72,7 @@ impl Section {
         root
     }
 
-    /// The root section without the backends' quotas, budgets and prices.
+    /// The root section without the backends' quotas, budgets and prices, and without the cache's size.
     pub(crate) fn without_limits(&self) -> Self {
         const KEYS: [&str; 9] = [
             "quota_bytes",
@@ -86,7 +86,7 @@ impl Section {
             "price",
         ];
         let mut root = self.clone();
-        root.values.retain(|name, _| *name != "cost");
+        root.values.retain(|name, _| !matches!(*name, "cost" | "cache"));
         if let Some((Value::Sections(backends), _)) = root.values.get_mut("backends") {
             for backend in backends {
                 backend.values.retain(|name, _| !KEYS.contains(name));
@@ -205,6 +205,13 @@ pub(crate) fn read(form: Form, text: &str) -> Result<Value, String> {
             )?;
             Value::Size(size)
         }
+        Form::SizeOrAuto(..) if text.eq_ignore_ascii_case("auto") => Value::Choice("auto"),
+        Form::SizeOrAuto(..) if forms::parse_flag(text) == Ok(false) || forms::parse_size(text) == Ok(0) => {
+            Value::Size(0)
+        }
+        Form::SizeOrAuto(low, high) => {
+            read(Form::Size(low, high), text).map_err(|why| format!("{why}, or `auto` or `off`"))?
+        }
         Form::Time(low, high) => {
             let time = forms::parse_duration(text)?;
             bound(
@@ -243,6 +250,7 @@ pub(crate) fn expected(form: Form) -> &'static str {
         Form::Ratio => "expected a number from 0 to 1",
         Form::Decimal => "expected a number from 0 to 1000000000, such as 0.09",
         Form::Size(..) => "expected a number of bytes, such as 10737418240, 256MB or 10GiB",
+        Form::SizeOrAuto(..) => "expected a size such as 10GiB, `auto` or `off`",
         Form::Time(..) => "expected a duration with a unit, such as 500ms, 30s, 5m or 1h30m",
         Form::TimeOrOff(_) => "expected a duration with a unit, such as 30m, 24h or 7d, or `off`",
         Form::Address => "expected a listen address, such as \":9000\" or \"127.0.0.1:9000\"",

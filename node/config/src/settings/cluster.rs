@@ -70,6 +70,8 @@ pub struct ClusterSettings {
     pub self_hosted: BTreeSet<BackendName>,
     /// The currency, and the most that a month should cost.
     pub cost: node_common::CostSettings,
+    /// The size of the read cache on each node.
+    pub cache: node_common::CacheSize,
     /// The `max_object_size` of the backends that have one.
     pub size_limits: BTreeMap<BackendName, u64>,
     /// The buckets that differ from the defaults.

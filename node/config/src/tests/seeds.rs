@@ -139,7 +139,10 @@ fn unusable_key_sources_and_tokens_are_refused() {
 #[test]
 fn ineffective_cache_settings_warn() {
     for (keys, expected) in [
-        ("dir: /cache", "cache: has no effect without `enabled: true`"),
+        (
+            "dir: /cache",
+            "cache: has no effect without `enabled: true` or cache.size",
+        ),
         (
             "enabled: true, max_size: 0",
             "cache: has no effect while max_size or max_object_size is 0",
@@ -150,7 +153,7 @@ fn ineffective_cache_settings_warn() {
         ),
         (
             "enabled: true, disk_size: 1GiB",
-            "cache.disk_size: has no effect without cache.dir",
+            "cache.disk_size: has no effect without cache.dir or cache.size",
         ),
     ] {
         assert_eq!(

@@ -133,6 +133,7 @@ fn new_cluster(members: &[&Member], access_key: &str, secret_key: &str) -> Saved
     let mut settings = json!({
         "backends": [],
         "routing_strategy": "spread",
+        "cache": {"size": "auto"},
         "users": [{"access_key_id": access_key, "secret_access_key": secret_key, "allowed_buckets": ["*"]}],
     });
     node_config::merge(&mut settings, &Protection::recommended().cluster_keys);

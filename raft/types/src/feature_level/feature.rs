@@ -155,6 +155,8 @@ features! {
     CheapestRouting since 11: "`routing_strategy: cheapest`",
     /// Usage reports carry prices, usage rows add up storage over time, and the settings may have `cost`.
     Bills since 11: "costs use the sizes and prices of their time, and `cost.currency` and `cost.monthly_limit`",
+    /// The settings may have `cache.size`.
+    SharedCache since 11: "`cache.size`, which turns on the read cache of all nodes",
     /// A standby stores the term of the primary's leader.
     PrimaryTerms since 11: "a standby that hears from two primaries stops claiming to be complete",
     /// The leader drops undelivered events, instead of the state machine at a fixed size.

@@ -15,7 +15,7 @@ use raft_types::FeatureLevel;
 
 use crate::disk_gauge::DiskGauge;
 use crate::jobs::JobStatusRegistry;
-use crate::node_report::{About, DiskSpace, Drift};
+use crate::node_report::{About, CacheReport, DiskSpace, Drift};
 
 /// Maximum number of differences and keys per report: enough to act on, small enough to send twice a second.
 const MAX_REPORTED_KEYS: usize = 32;
@@ -53,6 +53,7 @@ pub struct LocalNodeStatus {
     /// Node-local keys that were reloaded and take effect at the next start.
     awaiting_restart: Mutex<Vec<String>>,
     logins: Mutex<BTreeMap<String, String>>,
+    cache: Mutex<Option<CacheReport>>,
     /// What its jobs do.
     pub job_status: Arc<JobStatusRegistry>,
 }
@@ -78,6 +79,7 @@ impl LocalNodeStatus {
             problems: Mutex::default(),
             awaiting_restart: Mutex::default(),
             logins: Mutex::default(),
+            cache: Mutex::default(),
             job_status: Arc::default(),
         }
     }
@@ -111,6 +113,11 @@ impl LocalNodeStatus {
     /// Sets [`About::logins`].
     pub fn set_logins(&self, fingerprints: BTreeMap<String, String>) {
         *self.logins.lock() = fingerprints;
+    }
+
+    /// Sets [`About::cache`].
+    pub fn set_cache(&self, cache: CacheReport) {
+        *self.cache.lock() = Some(cache);
     }
 
     pub fn set_awaiting_restart(&self, keys: Vec<String>) {
@@ -181,6 +188,7 @@ impl LocalNodeStatus {
             file_systems: self.file_systems(),
             is_managed: self.is_managed,
             logins: self.logins.lock().clone(),
+            cache: self.cache.lock().clone(),
             clock_ms: SystemClock.now().0,
             s3_address: self.s3_address.clone(),
             settings_revision: settings.revision,

@@ -27,6 +27,8 @@ pub struct StoragePolicy {
     /// The providers with the profile `minio` or `garage`.
     pub self_hosted: BTreeSet<BackendName>,
     pub cost: node_common::CostSettings,
+    /// The size of the read cache on each node.
+    pub cache: node_common::CacheSize,
     /// The `max_object_size` of the backends that have one.
     pub size_limits: BTreeMap<BackendName, u64>,
     /// Only the buckets that differ from the defaults.
