@@ -50,6 +50,9 @@ pub(crate) use placement::space::Space;
 pub use placement::view::{BackendView, SpaceSplit};
 pub use read::cache::ReadCache;
 pub(crate) use read::checked::CheckedBody;
+pub use read::chunks::ChunkStore;
+#[cfg(any(test, feature = "testing"))]
+pub use read::chunks::memory::MemoryChunks;
 pub(crate) use read::key_table::{KeySource, KeyTable};
 pub use read::offline::OfflineReader;
 pub(crate) use read::pieces::PieceRead;

@@ -6,6 +6,7 @@
 pub(super) mod cache;
 mod cache_files;
 pub(super) mod checked;
+pub(super) mod chunks;
 pub(super) mod hedge;
 pub(super) mod key_table;
 pub(super) mod offline;
