@@ -13,6 +13,7 @@ mod backend_edits;
 mod backends;
 mod backup;
 mod buckets;
+mod cache;
 mod classes;
 mod confirm_time;
 mod connect;

@@ -3,12 +3,13 @@
 use api_admin::AdminConnection;
 use api_admin::proto::usage_client::UsageClient;
 use api_admin::proto::{
-    BackendUsage, BudgetUsage, ClientUsage, GetBackendUsageRequest, GetBackendUsageResponse,
+    BackendUsage, BudgetUsage, CacheUsage, ClientUsage, GetBackendUsageRequest, GetBackendUsageResponse,
     ListClientUsageRequest, Traffic,
 };
 use clap::Args;
 use node_common::human::{day, money};
 use raft_time::{Clock, SystemClock};
+use serde::Serialize;
 
 use crate::show::UNKNOWN;
 use crate::table::{bytes, csv, moment, table, text};
@@ -40,6 +41,14 @@ pub(crate) struct UsageArgs {
     csv: bool,
 }
 
+/// The JSON output is a list of backends, so each entry repeats the figures of the cluster's cache.
+#[derive(Serialize)]
+struct BackendEntry<'a> {
+    #[serde(flatten)]
+    backend: &'a BackendUsage,
+    cluster_cache: Option<&'a CacheUsage>,
+}
+
 impl UsageArgs {
     pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
         if self.by == "class" {
@@ -62,9 +71,13 @@ impl UsageArgs {
             } else {
                 String::new()
             };
-            return form.write(&response.backends, |backends| {
+            let entries = response.backends.iter().map(|backend| BackendEntry {
+                backend,
+                cluster_cache: response.cache.as_ref(),
+            });
+            return form.write(&entries.collect::<Vec<_>>(), |_| {
                 let shown = if self.csv {
-                    backends_csv(backends)
+                    backends_csv(&response.backends)
                 } else {
                     show_backends(&response, SystemClock.now().0)
                 };
@@ -132,7 +145,11 @@ fn label(backend: &BackendUsage) -> String {
 fn show_backends(usage: &GetBackendUsageResponse, now_ms: u64) -> String {
     let mut backends: Vec<_> = usage.backends.iter().collect();
     backends.sort_by_key(|backend| !is_billed(backend));
-    let mut sections = vec![prose(headline(usage, now_ms)), cost_table(&backends)];
+    let mut summary = vec![prose(headline(usage, now_ms))];
+    if let Some(cache) = &usage.cache {
+        summary.extend(crate::cache::savings(cache, &usage.currency).map(prose));
+    }
+    let mut sections = vec![summary.join("\n"), cost_table(&backends)];
     let limited = backends.iter().filter(|backend| has_limit(backend));
     sections.extend(limited.map(|backend| budget_table(backend)));
     if backends.iter().any(|backend| is_billed(backend)) {
@@ -161,10 +178,6 @@ fn headline(usage: &GetBackendUsageResponse, now_ms: u64) -> String {
     if let Some(limit) = usage.monthly_limit {
         let side = if forecast > limit { "above" } else { "within" };
         line.push_str(&format!(", {side} the limit of {}", amount(limit)));
-    }
-    let saved = usage.backends.iter().filter_map(|backend| backend.cost_saved);
-    if let Some(saved) = saved.reduce(|sum, next| sum + next) {
-        line.push_str(&format!("; the cache saved {}", amount(saved)));
     }
     let unpriced = usage
         .backends
@@ -399,6 +412,10 @@ mod tests {
             cost_forecast: Some(3.0),
             monthly_limit: Some(2.0),
             currency: "EUR".to_owned(),
+            cache: Some(CacheUsage {
+                hit_rate: Some(0.5),
+                ..CacheUsage::default()
+            }),
         };
         assert_eq!(
             headline(&usage, 0),
@@ -409,6 +426,10 @@ mod tests {
         assert!(ended.starts_with("the month's cost: 1.50 EUR,"), "{ended}");
         let shown = lines(&show_backends(&usage, 0));
         assert!(shown[0].starts_with("the month's cost"), "{shown:#?}");
+        assert!(
+            shown.iter().any(|line| line.starts_with("cache hit rate: 50%")),
+            "{shown:#?}"
+        );
         let first = shown.iter().position(|line| line.starts_with("east")).unwrap();
         assert_eq!(
             shown[first],

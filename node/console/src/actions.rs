@@ -68,6 +68,7 @@ pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
         }
         "add-backend" => return Box::pin(crate::backend_forms::add(context)).await,
         "edit-backend" => return Box::pin(crate::backend_forms::save(context)).await,
+        "cache-size" => return Box::pin(crate::pages::cache::save_size(context)).await,
         "invite-node" => return Box::pin(crate::invitations::invite(context)).await,
         "revoke-invitation" => return Box::pin(crate::invitations::revoke(context)).await,
         "create-snapshot" => return Box::pin(history::create_snapshot(context)).await,

@@ -694,6 +694,22 @@ pub struct NodeReport {
     /// Number of bucket keys in use that the node cannot unwrap.
     #[prost(uint64, tag = "12")]
     pub keys_locked: u64,
+    /// Unset if the node does not report its read cache.
+    #[prost(message, optional, tag = "20")]
+    pub cache: ::core::option::Option<NodeCache>,
+}
+/// The capacity of a node's read cache, in bytes; 0 for a tier that is off.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeCache {
+    /// The value of `cache.size` that the node has applied, even if its own keys override it.
+    #[prost(string, tag = "1")]
+    pub setting: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub memory_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub disk_bytes: u64,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -21829,6 +21845,28 @@ pub struct GetBackendUsageResponse {
     /// The setting `cost.currency`; may be empty.
     #[prost(string, tag = "5")]
     pub currency: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "6")]
+    pub cache: ::core::option::Option<CacheUsage>,
+}
+/// What the read caches of all nodes have saved, summed over the backends.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CacheUsage {
+    /// The setting `cache.size` now: "off", "auto" or a size such as "10GiB".
+    #[prost(string, tag = "1")]
+    pub size: ::prost::alloc::string::String,
+    /// The share of the bytes that clients read of the providers' data that came from a cache, from 0 to 1. Unset if
+    /// nothing was read, or if `size` is "off" and nothing was saved.
+    #[prost(double, optional, tag = "2")]
+    pub hit_rate: ::core::option::Option<f64>,
+    #[prost(uint64, tag = "3")]
+    pub saved_requests: u64,
+    #[prost(uint64, tag = "4")]
+    pub saved_bytes: u64,
+    /// Unset if no backend with prices had a hit.
+    #[prost(double, optional, tag = "5")]
+    pub cost_saved: ::core::option::Option<f64>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

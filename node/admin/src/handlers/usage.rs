@@ -1,6 +1,7 @@
 //! The `Usage` service of `api/proto/usage.proto`.
 
 mod buckets;
+mod cache;
 mod month;
 #[cfg(test)]
 mod tests;
@@ -251,6 +252,7 @@ fn with_totals(backends: Vec<BackendUsage>, policy: &StoragePolicy) -> GetBacken
     let cost = total(|backend| backend.cost);
     let cost_forecast = total(|backend| backend.cost_forecast);
     GetBackendUsageResponse {
+        cache: Some(cache::summarize(&backends, policy.cache)),
         backends,
         cost,
         cost_forecast,

@@ -462,6 +462,11 @@ impl Facts<'_> {
             drift: about.drift.iter().map(difference).collect(),
             awaiting_restart: about.awaiting_restart.clone(),
             keys_locked: about.keys_locked,
+            cache: about.cache.as_ref().map(|cache| api_admin::proto::NodeCache {
+                setting: cache.setting.clone(),
+                memory_bytes: cache.memory_bytes,
+                disk_bytes: cache.disk_bytes,
+            }),
         }
     }
 

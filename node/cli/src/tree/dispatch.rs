@@ -136,6 +136,9 @@ impl BackendsGroup {
             Self::Backends(command) => command.at(node, timeout, form).await?,
             Self::Storage(StorageCommand::Disks(command)) => command.at(node, timeout, form).await?,
             Self::Storage(StorageCommand::Usage(arguments)) => arguments.at(node, form).await?,
+            Self::Storage(StorageCommand::Cache(arguments)) => {
+                Box::pin(arguments.at(node, timeout, form)).await?;
+            }
             Self::Storage(StorageCommand::Rebalance(arguments)) => arguments.at(node, form).await?,
             Self::Storage(StorageCommand::Garbage) => {
                 let garbage = node.admin().get_garbage(GetGarbageRequest {}).await?;

@@ -148,6 +148,8 @@ pub(crate) enum StorageCommand {
     Disks(disks::DisksCommand),
     /// Show the month's cost and its forecast, and each backend's budgets and traffic.
     Usage(usage::UsageArgs),
+    /// Show the read cache and its hit rate, or set its size on all nodes. Needs no restart.
+    Cache(crate::cache::CacheArgs),
     /// Show how `rebalance.strategy` would move replicas between backends and what that costs, then move them. The run
     /// continues if this command is interrupted; `jobs pause rebalance` stops it.
     Rebalance(placement::RebalanceArgs),

@@ -50,7 +50,13 @@ fn short_forms_parse_like_the_full_ones() {
         ),
         (
             "backends",
-            &["disks add a /d", "usage", "rebalance", "garbage --json"],
+            &[
+                "disks add a /d",
+                "usage",
+                "cache auto",
+                "rebalance",
+                "garbage --json",
+            ],
         ),
         (
             "buckets",

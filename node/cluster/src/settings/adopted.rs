@@ -227,7 +227,8 @@ fn drift(present: &ClusterSettings, file: &ClusterSettings) -> Result<Vec<Drift>
     let mut changes = present.changes_to(file)?;
     changes.retain(|change| !v0_6::is_implied(&change.key, present, file));
     // A file that does not mention the cache's size leaves it to `admin backends cache`.
-    changes.retain(|change| change.key != "cache.size" || change.after.is_some());
+    let is_same_size = present.cache == file.cache;
+    changes.retain(|change| change.key != "cache.size" || (change.after.is_some() && !is_same_size));
     if partial.is_none() && !present.credentials.is_empty() {
         mark_node_keys(&mut changes, file);
     }

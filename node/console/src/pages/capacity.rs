@@ -2,7 +2,7 @@
 
 use api_admin::proto::{
     Backend, BackendSpace, BackendState, BackendUsage, BudgetUsage, GetBackendUsageRequest,
-    GetBackendUsageResponse, Health, ListBackendsRequest,
+    GetBackendUsageResponse, Health, ListBackendsRequest, NodeStatus,
 };
 use maud::{Html, html};
 use node_common::human::{bytes, day, money};
@@ -12,12 +12,21 @@ use crate::context::ConsoleContext;
 use crate::html::{badge, bar, card_with, count, table};
 use crate::problem::Problem;
 
-pub(super) async fn section(context: &ConsoleContext<'_>, health: &Health) -> Result<Html, Problem> {
+pub(super) async fn section(
+    context: &ConsoleContext<'_>,
+    health: &Health,
+    nodes: &[NodeStatus],
+) -> Result<Html, Problem> {
     let (backends, usage) = tokio::join!(
         context.call::<calls::ListBackends>(ListBackendsRequest {}),
         context.call::<calls::GetBackendUsage>(GetBackendUsageRequest::default())
     );
-    Ok(content(&backends?.backends, &usage?, &health.spaces))
+    let backends = backends?.backends;
+    let usage = usage?;
+    Ok(html! {
+        (content(&backends, &usage, &health.spaces))
+        @if let Some(cache) = &usage.cache { (super::cache::card(context, cache, &usage.currency, nodes)) }
+    })
 }
 
 fn content(backends: &[Backend], month: &GetBackendUsageResponse, spaces: &[BackendSpace]) -> Html {
@@ -172,6 +181,7 @@ mod tests {
             cost_forecast: Some(3.25),
             monthly_limit: Some(3.0),
             currency: "EUR".to_owned(),
+            cache: None,
         };
         let page = content(&backends, &month, &[]).into_string();
         for words in [

@@ -4,6 +4,7 @@ mod account;
 mod backends;
 mod browse;
 mod buckets;
+pub(crate) mod cache;
 mod capacity;
 mod classes;
 mod deleted_buckets;

@@ -61,7 +61,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let (status, redundancy) = status?;
     let assessment = redundancy.assessment.as_ref();
     let capacity = if assessment.is_some_and(|assessment| assessment.leader.is_some()) {
-        Box::pin(super::capacity::section(context, &redundancy)).await
+        Box::pin(super::capacity::section(context, &redundancy, &status.nodes)).await
     } else {
         // Its calls would wait for a leader.
         Ok(html! {})

@@ -63,6 +63,9 @@ impl Embedded<'_> {
         if has_providers {
             text.push_str("routing_strategy: spread\n");
         }
+        if self.folder.has_cache() {
+            text.push_str("cache: {size: auto}\n");
+        }
         let address = self.address(number, 3);
         // An S3 port that is random or near the end of the range leaves none for websites.
         if self.port != 0 && address.parse::<std::net::SocketAddr>().is_ok() {

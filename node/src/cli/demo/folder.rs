@@ -33,6 +33,8 @@ const BACKENDS: &str = "backends";
 const PROTECTED: &str = "protected";
 /// Marks a demo whose backends stand for providers. Absent in demos of releases up to 0.6.0.
 const PROVIDERS: &str = "providers";
+/// Marks a demo with `cache.size`, which needs feature level 11. Absent in demos of earlier releases.
+const CACHED: &str = "cached";
 /// The folder of the certificate authority.
 const PKI: &str = "pki";
 /// Certificate lifetime: half that of the CA, long enough that a demo never needs renewal.
@@ -124,7 +126,7 @@ impl DemoFolder {
 
     /// Marks the demo as created by this release.
     pub(super) fn mark_new(&self) -> Result<(), DemoError> {
-        for marker in [PROTECTED, PROVIDERS] {
+        for marker in [PROTECTED, PROVIDERS, CACHED] {
             let path = self.0.join(marker);
             keep(&path, "").map_err(io_error("write", &path))?;
         }
@@ -134,6 +136,10 @@ impl DemoFolder {
     /// Whether the backends have example prices and fill evenly. With several nodes, the settings are also managed.
     pub(super) fn has_providers(&self) -> bool {
         self.0.join(PROVIDERS).exists()
+    }
+
+    pub(super) fn has_cache(&self) -> bool {
+        self.0.join(CACHED).exists()
     }
 
     pub(super) fn is_protected(&self) -> bool {

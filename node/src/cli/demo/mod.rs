@@ -417,6 +417,7 @@ mod tests {
                 cluster.maintenance.scrub.interval.is_some(),
             ];
             assert_eq!(protections, [expected; 3], "{name}");
+            assert_eq!(cluster.cache == node_common::CacheSize::Auto, expected, "{name}");
         }
     }
 

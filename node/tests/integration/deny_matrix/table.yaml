@@ -36,6 +36,7 @@ exempt:
   the admin role decides: [
     ui/named-key, ui/create-named-key, ui/grant-named-key, ui/rotate-named-key, ui/disable-named-key,
     ui/enable-named-key, ui/destroy-named-key, ui/cancel-key-destruction,
+    ui/cache-size,
     ui/backends, ui/users, ui/user, ui/encryption, ui/jobs, ui/settings, ui/logs, ui/probe, ui/cordon, ui/drain,
     ui/run-job, ui/pause-job, ui/resume-job, ui/rotate-bucket-key, ui/log-level, ui/create-user, ui/edit-user,
     ui/groups, ui/group, ui/create-group, ui/delete-group, ui/edit-rights,
