@@ -323,6 +323,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn cache_size_is_drift_only_if_the_file_states_another() {
+        let settings = |cache: &str| {
+            let yaml = format!("backends: [{{name: disk, path: /srv/holdfast}}]\n{cache}");
+            ClusterSettings::read(&yaml).unwrap()
+        };
+        for (cluster, file, count) in [
+            ("cache: {size: auto}", "", 0),
+            ("", "cache: {size: 0}", 0),
+            ("cache: {size: auto}", "cache: {size: 1GiB}", 1),
+            ("cache: {size: auto}", "cache: {size: 0}", 1),
+        ] {
+            let found = drift(&settings(cluster), &settings(file)).unwrap();
+            assert_eq!(found.len(), count, "{cluster} / {file}");
+        }
+    }
+
+    #[test]
     fn credentials_of_a_whole_file_are_not_reported_as_unset() {
         let settings = |more: &str| {
             let backend = format!("name: p1, endpoint: 'https://s3.test', bucket: b{more}");

@@ -157,11 +157,18 @@ fn max_staleness(root: &RootKeys, findings: &mut Diagnostics) -> Option<Duration
 
 fn cache(root: &RootKeys, findings: &mut Diagnostics) -> crate::CacheConfig {
     let keys = &root.cache;
+    // Longer reads stream. A node with `enabled` may have no disk tier, so its memory takes them.
+    let max_read = if *keys.enabled || keys.max_object_size.is_given() {
+        *keys.max_object_size
+    } else {
+        256 << 10
+    };
     let config = crate::CacheConfig::from_keys(
         keys,
         keys.enabled.is_given(),
         keys.max_size.is_given(),
         keys.disk_size.is_given(),
+        max_read,
     );
     // A managed file does not show the cluster's size.
     let may_have_size = keys.size.is_given() || root.is_managed();

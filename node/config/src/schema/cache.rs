@@ -24,7 +24,8 @@ section! {
         /// The default shrinks with less than 512 MiB of memory. Without `enabled`, it is a sixteenth of the node's
         /// memory, at most 64 MiB.
         pub max_size: u64 = key(ANY_SIZE).default("256MiB").local();
-        /// The largest object or range that is cached in memory; at most a quarter of `max_size` applies.
+        /// The largest object or range that is cached in memory; at most a quarter of `max_size` applies. Without
+        /// `enabled`, the default is 256 KiB.
         pub max_object_size: u64 = key(ANY_SIZE).default("10MiB").local();
         /// The directory of the tier on disk, which holds encrypted objects only and survives restarts. With `size`, it
         /// defaults to `cache` in `data_dir`.
@@ -44,6 +45,8 @@ section! {
         pub has_max_size: bool,
         /// Whether the file sets `disk_size`.
         pub has_disk_size: bool,
+        /// The longest read that the tier in memory holds: `max_object_size`, or its default without `enabled`.
+        pub max_read: u64,
     }
 }
 

@@ -1,5 +1,6 @@
 mod access;
 mod budgets;
+mod cache;
 mod canary;
 mod cheapest;
 mod classes;
