@@ -143,10 +143,17 @@ def test_add_provider(ui, cluster, cloud, bucket):
     assert cluster.backend("cloud")["quota_bytes"] == 2 << 30
 
 
+def test_set_cache_size(ui, cluster):
+    ui.open("")
+    ui.act("Set cache size", "Cache size saved", fields={"size": "256MiB"})
+    assert cluster.admin("backends", "cache")["size"] == "256MiB"
+    assert ui.post("cache-size", size="1MiB", seen="*").status == 400
+
+
 def test_changes_need_an_admin(visit, cluster):
     operator = visit(cluster.user(unique("operator"), "--role", "operator"))
     expect(operator.page.get_by_role("button", name="Invite a node")).to_have_count(0)
-    for action in ["invite-node", "revoke-invitation", "add-backend", "edit-backend"]:
+    for action in ["invite-node", "revoke-invitation", "add-backend", "edit-backend", "cache-size"]:
         assert operator.post(action, lifetime="1h").status == 403, action
     operator.open("jobs")
     decryption = operator.page.get_by_role("row").filter(has_text="decrypt-existing")

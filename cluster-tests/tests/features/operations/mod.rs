@@ -2,6 +2,7 @@
 
 pub(crate) mod admin_api;
 mod automation;
+mod cache_size;
 mod console;
 mod disks_and_zones;
 mod first_start;

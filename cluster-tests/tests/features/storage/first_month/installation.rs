@@ -68,6 +68,8 @@ impl Installation {
         for machine in &machines {
             machine.until_healthy().await;
         }
+        // Every read must reach a provider, to spend its budget and to show its outage.
+        machines[0].admin("backends cache off").expect(0);
         let clients = machines.each_ref().map(|machine| machine.client(&key));
         clients[0].put("/photos", "").await.expect(200);
         Self {
