@@ -190,6 +190,8 @@ impl Backends {
             Some(describe("fails reads", Some(response), CHECK_PROVIDER))
         } else if has_failed_check && !condition.is_reachable() {
             Some(describe("does not respond", None, CHECK_PROVIDER))
+        } else if provider.hangs() {
+            Some(describe("does not respond to reads", None, CHECK_PROVIDER))
         } else if let Some(response) = provider.repeated_write_error() {
             Some(describe("fails writes", Some(response), CHECK_PROVIDER))
         } else {

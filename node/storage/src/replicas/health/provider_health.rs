@@ -1,5 +1,6 @@
 //! Finds slow and refusing providers from real requests. Comparing them like disks would spend their budgets.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use node_backend::ErrorKind;
@@ -21,6 +22,10 @@ const DEMOTED_FOR: Duration = Duration::from_secs(60);
 const DOUBTED_FOR: Duration = Duration::from_secs(10);
 /// Longer than the demotion, so that the problem stays in the status between occasional writes.
 const REFUSAL_KEPT: Duration = Duration::from_secs(15 * 60);
+/// A provider hangs once gets have stalled for this long without any response.
+const HANG_AFTER: Duration = Duration::from_secs(3);
+/// A hang is shown for this long after its last get has ended, which covers a client's pause between retries.
+const HANG_KEPT: Duration = Duration::from_secs(30);
 const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// This node's recent requests to one backend.
@@ -44,6 +49,10 @@ pub(crate) struct ProviderHealth {
     pub(super) check_failed_at: Option<Instant>,
     /// When a get last stalled. Unlike the streak of slow reads, this outlasts a fast one.
     stalled_at: Option<Instant>,
+    /// When a get last succeeded.
+    read_at: Option<Instant>,
+    /// When stalled gets were first and last seen waiting since then.
+    waiting: Option<Range<Instant>>,
     is_key_suspected: bool,
     key_checked: Option<Instant>,
 }
@@ -93,6 +102,8 @@ impl ProviderHealth {
 
     /// `time` ends with the response's headers, because the client sets the pace of the body.
     pub(crate) fn time_read(&mut self, time: Duration) {
+        self.read_at = Some(Instant::now());
+        self.waiting = None;
         // One download sends several gets at once, and one pause delays them all.
         let overlaps = self.reads.slow.last.is_some_and(|last| last.elapsed() < time);
         if !overlaps {
@@ -111,6 +122,26 @@ impl ProviderHealth {
         if self.reads.slow.last.is_none_or(|last| last <= sent_at) {
             self.reads.slow.extend();
         }
+    }
+
+    /// Notes that a stalled get is still waiting. That says nothing about the provider if a later get has succeeded.
+    pub(super) fn read_waits(&mut self, sent_at: Instant) {
+        if self.read_at.is_none_or(|read_at| read_at <= sent_at) {
+            let now = Instant::now();
+            let since = self.recent_wait().map_or(now, |waiting| waiting.start);
+            self.waiting = Some(since..now);
+        }
+    }
+
+    fn recent_wait(&self) -> Option<&Range<Instant>> {
+        let waiting = self.waiting.as_ref();
+        waiting.filter(|waiting| waiting.end.elapsed() < HANG_KEPT)
+    }
+
+    /// Whether gets keep waiting, and none succeeds. The circuit opens only much later, when they time out.
+    pub(super) fn hangs(&self) -> bool {
+        self.recent_wait()
+            .is_some_and(|waiting| waiting.end - waiting.start >= HANG_AFTER)
     }
 
     /// Whether a get has stalled lately, and may still hold its connection.
@@ -166,6 +197,14 @@ impl ProviderHealth {
         self.refused = Streak::default();
         self.full = Streak::default();
         self.failed = Streak::default();
+    }
+
+    /// Forgets the responses to a replaced key. If that was refused, a check of the new one is due.
+    pub(super) fn key_changed(&mut self, was_denied: bool) {
+        self.is_key_suspected |= was_denied || self.refused.count > 0;
+        self.forget_refusals();
+        self.read_error = None;
+        self.key_checked = None;
     }
 
     /// Whether to probe now. A provider at its cap also responds with 403, so only a read can blame the key.

@@ -4,14 +4,18 @@
 //! running, and counts there if it times out.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use node_backend::limit::{QueueFlag, response_time};
 use node_backend::request_clock::RequestClock;
 use node_backend::{Download, Reply};
+use raft_types::BackendId;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::slowness::CHECK_INTERVAL;
 use crate::replicas::attached::{AttachedBackend, Backends};
+
+const WAIT_NOTED_EVERY: Duration = Duration::from_secs(1);
 
 impl AttachedBackend {
     /// Awaits a get of this backend, and records its response time. A stall is recorded while it lasts.
@@ -29,7 +33,7 @@ impl AttachedBackend {
             let left = patience.saturating_sub(queued.time_outside(sent_at));
             if left.is_zero() {
                 self.provider.lock().read_stalled(sent_at);
-                break response.await;
+                break self.await_stalled(sent_at, &mut response).await;
             }
             if let Ok(timed) = timeout(left, &mut response).await {
                 break timed;
@@ -39,9 +43,24 @@ impl AttachedBackend {
         self.time_read(time, clock);
         Ok(download)
     }
+
+    async fn await_stalled<F: Future + Unpin>(&self, sent_at: Instant, mut response: F) -> F::Output {
+        loop {
+            self.provider.lock().read_waits(sent_at);
+            if let Ok(timed) = timeout(WAIT_NOTED_EVERY, &mut response).await {
+                return timed;
+            }
+        }
+    }
 }
 
 impl Backends {
+    /// Whether the backend is a provider at which this node's gets keep waiting.
+    pub fn hangs(&self, id: BackendId) -> bool {
+        self.get(id)
+            .is_some_and(|attached| self.is_provider(&attached) && attached.provider.lock().hangs())
+    }
+
     /// Completes when the get that `clock` times at a provider has stalled. Disks are compared with each other instead.
     ///
     /// A get that is still in this node's queue has stalled only if another one has.
@@ -60,7 +79,6 @@ impl Backends {
 #[cfg(test)]
 mod tests {
     use std::num::NonZeroUsize;
-    use std::time::Duration;
 
     use node_backend::fault::{Fault, Faulty, Script, When};
     use node_backend::limit::{Limit, LimitOptions};
