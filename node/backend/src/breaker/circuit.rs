@@ -151,6 +151,11 @@ impl Circuit {
 
     /// Notes that a replica was written and verified.
     pub fn write_succeeded(&self) {
+        self.forget_failed_writes();
+    }
+
+    /// Lets writes use the backend again, unless it fails reads too.
+    pub fn forget_failed_writes(&self) {
         self.observe(|observed| observed.failed_writes = Streak::default());
     }
 

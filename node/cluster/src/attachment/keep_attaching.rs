@@ -250,7 +250,7 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
         let current_key = parts.access.secrets.get(&settings.name);
         if key != current_key {
             key = current_key;
-            parts.backends.probe_now(&settings.name);
+            parts.backends.key_changed(&settings.name);
         }
         if adapter == Adapter::Current && !needs_opening(&parts.backends, &settings) {
             if told.take().is_some() {

@@ -150,6 +150,19 @@ impl Backends {
         }
     }
 
+    /// Forgets how a provider has responded to its old key, and probes it with the new one if it was failing.
+    pub fn key_changed(&self, name: &BackendName) {
+        for attached in self.all() {
+            if **attached.backend.name() == *name {
+                let was_denied = attached.was_denied.swap(false, Ordering::Relaxed);
+                attached.provider.lock().key_changed(was_denied);
+                attached.circuit.forget_failed_writes();
+                *attached.idle_check.lock() = None;
+            }
+        }
+        self.probe_now(name);
+    }
+
     /// Whether [`probe_now`](Self::probe_now) has named the backend since the last call.
     pub fn take_attachment_request(&self, name: &BackendName) -> bool {
         self.attachment_requests.lock().remove(name)
