@@ -27,6 +27,12 @@ where
 }
 
 impl Health {
+    /// Whether reads fail. `unreadable_blobs` leaves out reads that are too large for what is left of the budgets.
+    pub fn has_unreadable_objects(&self) -> bool {
+        let mut findings = self.assessment.iter().flat_map(|assessment| &assessment.findings);
+        self.unreadable_blobs > 0 || findings.any(|finding| finding.code == "objects-unreadable")
+    }
+
     pub fn has_single_replica(&self) -> bool {
         // Only a finished redundancy check shows whether there is an off-site copy.
         self.replication_factor == 1

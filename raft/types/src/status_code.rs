@@ -430,7 +430,7 @@ catalogue! {
         "Objects were lost with a backend or in a restore."
         => "`holdfast admin backends lost` lists them. Upload them again, or delete them.";
     ObjectsUnreadable = "objects-unreadable", Problem, after 0,
-        "Some blobs have no replica that is reachable and within its backend's budgets."
+        "Some blobs have no replica that is reachable and within its backend's budgets, or budgets have refused a client's read in the last five minutes."
         => "Bring their backends back, or raise the budgets with `holdfast admin backends set`.";
     ReplicasDamaged = "replicas-damaged", Problem, after 0,
         "Replicas are missing or damaged."

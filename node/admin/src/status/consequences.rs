@@ -1,4 +1,4 @@
-//! Relates an unreachable node to the findings about its disks.
+//! Relates findings to those that explain them, such as an unreachable node to the findings about its disks.
 
 use node_common::findings::{Code, Finding};
 use node_storage::replicas::ListedBackend;
@@ -18,6 +18,14 @@ pub(super) fn omit_disks_of_unreachable_nodes(found: &mut Vec<Finding>, backends
                     || is_of_owner(finding)
             });
         }
+    }
+}
+
+/// A node's refused reads add nothing once the cluster's figures show unreadable objects.
+pub(super) fn omit_explained_refusals(found: &mut Vec<Finding>) {
+    let is_of_cluster = |finding: &Finding| finding.code == Code::ObjectsUnreadable && finding.node.is_none();
+    if found.iter().any(is_of_cluster) {
+        found.retain(|finding| finding.code != Code::ObjectsUnreadable || finding.node.is_none());
     }
 }
 

@@ -11,7 +11,9 @@ use std::time::Duration;
 use api_admin::proto::{
     Assessment, ClusterStatus, Difference, Health, NodeReport, NodeStatus, Role, StatusFinding, Vote,
 };
-use consequences::{name_disks_of_unreachable_nodes, omit_disks_of_unreachable_nodes};
+use consequences::{
+    name_disks_of_unreachable_nodes, omit_disks_of_unreachable_nodes, omit_explained_refusals,
+};
 use health::Findings;
 use idle_providers::IDLE_AFTER;
 use node_cluster::backup::position::Position;
@@ -191,6 +193,7 @@ impl AdminService {
         found.append(&mut findings.list);
         omit_disks_of_unreachable_nodes(&mut found, &self.backends.policy().backends);
         name_disks_of_unreachable_nodes(&mut found, &self.backends.policy().backends);
+        omit_explained_refusals(&mut found);
         found.sort_by_key(|finding| (finding.code.severity(), finding.code));
 
         let mut assessment = assessment(found);

@@ -118,7 +118,7 @@ fn survival(health: &Health) -> String {
         health.survivable_node_failures,
         health.survivable_backend_failures,
         health.survivable_zone_failures,
-        health.unreadable_blobs,
+        health.has_unreadable_objects(),
     )
 }
 

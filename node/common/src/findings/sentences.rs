@@ -8,12 +8,12 @@ pub fn survival(
     nodes: Option<u32>,
     backends: Option<u32>,
     zones: Option<u32>,
-    unreadable_blobs: u64,
+    has_unreadable_objects: bool,
 ) -> String {
     let Some((nodes, backends)) = nodes.zip(backends) else {
         return "survivable failures are unknown".to_owned();
     };
-    if unreadable_blobs > 0 {
+    if has_unreadable_objects {
         return "some objects cannot be read now".to_owned();
     }
     let mut line = format!(

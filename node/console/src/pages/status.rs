@@ -17,7 +17,7 @@ pub(super) fn section(health: &Health) -> Html {
         health.survivable_node_failures,
         health.survivable_backend_failures,
         health.survivable_zone_failures,
-        health.unreadable_blobs,
+        health.has_unreadable_objects(),
     );
     let groups = groups::by_cause(assessment.findings.iter().map(reported));
     html! {
@@ -25,7 +25,7 @@ pub(super) fn section(health: &Health) -> Html {
             h2 { (capitalized(&verdict.sentence)) "." }
             p {
                 // Otherwise it would repeat the verdict.
-                @if health.unreadable_blobs == 0 { (capitalized(&survival)) ". " }
+                @if !health.has_unreadable_objects() { (capitalized(&survival)) ". " }
                 @for line in &assessment.summary { (capitalized(line)) ". " }
                 @if !groups.iter().any(|group| group.is_problem) { "No problems found." }
             }

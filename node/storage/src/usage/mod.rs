@@ -9,6 +9,7 @@ mod bill;
 mod clients;
 mod extra_share;
 mod left;
+mod refused_reads;
 #[cfg(test)]
 mod tests;
 
@@ -17,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use node_common::BudgetSettings;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use raft::ExecuteError;
 use raft_machine::{Fault, queries};
 use raft_types::{BackendName, Feature, Outcome};
@@ -46,6 +47,7 @@ pub struct Usage {
     /// Unset until the node has joined its cluster. Earlier requests are counted too.
     metadata: Arc<OnceLock<Metadata>>,
     accounts: RwLock<BTreeMap<BackendName, Arc<Account>>>,
+    refused_read: Mutex<Option<refused_reads::RefusedRead>>,
     pub clients: Arc<ClientUsage>,
 }
 

@@ -3,14 +3,14 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use node_common::findings::{Code, sentences};
+use node_common::findings::{Code, Finding, sentences};
 use node_common::{UsageFlush, names};
 use raft_time::Age as _;
 
 use crate::jobs::next_tick;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
-use crate::usage::Account;
+use crate::usage::{Account, Usage};
 
 /// How soon new limits are reported against and idle grants are returned.
 const TICK: Duration = Duration::from_millis(500);
@@ -61,6 +61,9 @@ impl Job for ReportUsage {
             }
             exists
         });
+        shared
+            .local_status
+            .set_finding(Code::ObjectsUnreadable, refused_reads(usage));
         for account in accounts {
             export(&account, &mut self.reached)?;
             let fullness = account.fullness()?;
@@ -90,6 +93,17 @@ impl Job for ReportUsage {
         }
         Ok(())
     }
+}
+
+fn refused_reads(usage: &Usage) -> Option<Finding> {
+    let backends = usage.refusing_reads(REFUSAL_SHOWN);
+    let names: Vec<_> = backends.iter().map(ToString::to_string).collect();
+    let what = format!(
+        "clients get 429 for reads that exceed what is left of the monthly budgets at {}; raise one with `holdfast \
+         admin backends set`, or wait for its next month",
+        names.join(", ")
+    );
+    (!names.is_empty()).then(|| Finding::new(Code::ObjectsUnreadable, what))
 }
 
 fn export(account: &Account, reached: &mut HashMap<(String, String), usize>) -> Result<(), JobError> {

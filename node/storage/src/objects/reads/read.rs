@@ -93,8 +93,17 @@ impl ObjectHandle {
         if let Some(external) = external {
             return Box::pin(external.open(&source.budget, range)).await;
         }
+        let backends = source
+            .is_for_client()
+            .then(|| Arc::clone(&source.reader.backends));
+        let note_refusal = move |error: &Error| {
+            if let (Error::BudgetSpent, Some(backends)) = (error, backends) {
+                backends.usage().note_refused_read();
+            }
+        };
         let Some(key) = key else {
-            return ObjectBody::open(source, &view, range.offset..end).await;
+            let opened = ObjectBody::open(source, &view, range.offset..end).await;
+            return opened.inspect_err(note_refusal);
         };
         // With SSE-C, each uploaded part has its own keystream.
         let bodies = view.query_on_disk(record, |view, record| {
@@ -102,7 +111,8 @@ impl ObjectHandle {
         });
         let mut decryptor = Decryptor::new(key, &bodies.await?.1, range.offset);
         Ok(ObjectBody::open(source, &view, range.offset..end)
-            .await?
+            .await
+            .inspect_err(note_refusal)?
             .transformed(move |piece| decryptor.decrypt(piece)))
     }
 }
