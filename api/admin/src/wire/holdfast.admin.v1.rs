@@ -6168,6 +6168,12 @@ pub struct Assessment {
     /// Lines for display: how much more fits, and what protects the data.
     #[prost(string, repeated, tag = "4")]
     pub summary: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The longest time since a provider that counts as readable has responded to the queried node. Unset without one.
+    #[prost(uint64, optional, tag = "5")]
+    pub provider_silence_ms: ::core::option::Option<u64>,
+    /// Blobs that count as readable, although they depend on backends that fail for some node.
+    #[prost(uint64, tag = "6")]
+    pub doubtful_blobs: u64,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

@@ -212,6 +212,7 @@ impl AdminService {
                 "older objects are still unencrypted; `holdfast admin keys encrypt-existing` converts them";
             assessment.summary.push(line.to_owned());
         }
+        findings.certainty.add_to(&mut assessment);
         status.problems = assessment.problems();
         findings.health.assessment = Some(assessment);
         Assessed {

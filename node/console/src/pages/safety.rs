@@ -2,6 +2,10 @@
 
 use api_admin::proto::{Assessment, Health, StatusFinding};
 use node_common::findings::Code;
+use node_common::human::span;
+
+/// Younger knowledge is stated in the present tense.
+const CURRENT_WITHIN_MS: u64 = 10_000;
 
 pub(super) struct Verdict {
     /// `bad` only during an outage, and `good` only if the data could also be restored on new machines.
@@ -22,14 +26,27 @@ pub(super) fn verdict(health: &Health, assessment: &Assessment) -> Verdict {
         )
     } else if let Some(outage) = outage(health, &codes) {
         ("bad", outage)
+    } else if assessment.doubtful_blobs > 0 {
+        (
+            "warn",
+            "some objects may be unreadable, because their backends are failing".to_owned(),
+        )
     } else if is_unknown(health, &codes) {
         ("warn", "whether your data is safe is not known now".to_owned())
     } else if let Some(risk) = risk(health, assessment) {
-        ("warn", format!("your data is readable, but {risk}"))
+        ("warn", format!("{}, but {risk}", claim("readable", assessment)))
     } else {
-        ("good", "your data is safe".to_owned())
+        ("good", claim("safe", assessment))
     };
     Verdict { tone, sentence }
+}
+
+/// Only a request shows that a provider has failed, so the claim is as old as the oldest response.
+fn claim(state: &str, assessment: &Assessment) -> String {
+    match assessment.provider_silence_ms {
+        Some(age) if age >= CURRENT_WITHIN_MS => format!("your data was {state} {} ago", span(age)),
+        _ => format!("your data is {state}"),
+    }
 }
 
 fn outage(health: &Health, codes: &[Code]) -> Option<String> {

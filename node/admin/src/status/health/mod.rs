@@ -1,6 +1,7 @@
 //! The cluster-wide part of `status`: the failures that the cluster can survive, its space, and overdue work.
 
 mod capacity;
+mod certainty;
 mod clocks;
 mod coding;
 mod history;
@@ -31,6 +32,7 @@ use raft_types::named_key::NamedKeyState;
 use raft_types::records::{BackendState, StorageClass};
 use raft_types::{BackendId, BackendName};
 
+use self::certainty::Certainty;
 use self::repair_cost::RepairCost;
 use self::repair_held::HeldRepairs;
 use self::reservations::{explain_stranded, stranded_advice};
@@ -50,6 +52,7 @@ pub(crate) struct Findings<'a> {
     pub(crate) list: Vec<Finding>,
     /// How many more bytes of objects fit, and with which redundancy, such as "2 replicas".
     pub(super) fits: Option<(u64, String)>,
+    pub(crate) certainty: Certainty,
     /// Whether encryption is on, and objects from before that are known to remain.
     pub(super) has_plaintext: bool,
     /// Whether blobs would be unreadable even within every budget.
@@ -109,6 +112,7 @@ impl<'a> Findings<'a> {
             health: Health::default(),
             list: Vec::new(),
             fits: None,
+            certainty: Certainty::default(),
             has_plaintext: false,
             has_unreachable_blobs: false,
             refused_after_upgrade: Vec::new(),
@@ -193,6 +197,7 @@ impl<'a> Findings<'a> {
         let readable = affordable
             .without(&self.cut_off_disks())
             .without(&self.failed_probes());
+        self.certainty = self.certainty_of(census, &affordable, &readable);
         let trusted = self.rechecks(&readable)?;
         let policy = self.service.backends.policy();
         let goals = goals(&self.service.backends, self.view, &policy)?;

@@ -158,6 +158,12 @@ impl Backends {
         }
     }
 
+    /// The time since a provider's last successful request. `None` for any other backend.
+    pub fn provider_silence(&self, id: BackendId) -> Option<Duration> {
+        let provider = self.get(id).filter(|attached| self.is_provider(attached))?;
+        Some(provider.circuit.succeeded_at().elapsed())
+    }
+
     /// A spent budget prevents the requests that would open the circuit of a provider whose check has failed.
     fn fault_behind_budget(&self, provider: &AttachedBackend) -> Option<String> {
         let failed_at = provider.provider.lock().check_failed_at?;
