@@ -132,6 +132,25 @@ impl MetadataHandle {
             .map_err(|why| OverviewError::NoAnswer { leader, why })?
     }
 
+    /// The members in this node's own log, which needs no leader. `heard` is set for this node, and for the peers that
+    /// it is in contact with.
+    #[must_use]
+    pub fn local_members(&self) -> Vec<Member> {
+        let own = self.identity().node;
+        let server = self.shared().raft.server_metrics().borrow_watched().clone();
+        let membership = server.membership_config.membership();
+        let known = self.shared().health.known.lock();
+        let members = membership.nodes().map(|(&id, peer)| Member {
+            node: NodeId(id),
+            name: peer.name.clone(),
+            address: peer.address.clone(),
+            role: MemberRole::of(id, server.committed_membership_config.membership(), membership),
+            matched: None,
+            heard: (id == own.0 || known.peers.fresh(id).is_some()).then_some(Duration::ZERO),
+        });
+        members.collect()
+    }
+
     /// The local overview; `None` unless this node is the leader.
     pub(crate) fn own_overview(&self) -> Option<Overview> {
         if self.leadership().borrow().role != Role::Leader {

@@ -638,7 +638,7 @@ pub struct NodeStatus {
     #[prost(enumeration = "Role", tag = "3")]
     #[serde(with = "ByName::<Role>")]
     pub role: i32,
-    /// Whether the leader can reach the node.
+    /// Whether the leader can reach the node; without a leader, whether the responding node can.
     #[prost(bool, tag = "4")]
     pub reachable: bool,
     /// Whether the node should be a voter.

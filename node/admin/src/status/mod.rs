@@ -152,6 +152,7 @@ impl AdminService {
                 .filter_map(|id| Some((id, handle.probe_error(id)?)))
                 .collect(),
             abstaining: ids.filter(|id| handle.abstains(*id)).collect(),
+            local_members: handle.local_members(),
             overview,
             nodes,
             backends,
@@ -338,6 +339,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) own: (NodeId, About),
     /// `None` if no leader responds.
     pub(crate) overview: Option<Overview>,
+    /// The members as the responding node sees them. Used without an overview.
+    pub(crate) local_members: Vec<Member>,
     /// The node reports that the leader has received.
     pub(crate) received: BTreeMap<NodeId, ReceivedReport>,
     /// The running nodes that another node cannot connect to.
@@ -394,7 +397,8 @@ impl Facts<'_> {
     }
 
     fn member(&self, id: NodeId) -> Option<&Member> {
-        let members = &self.overview.as_ref()?.members;
+        let overview = self.overview.as_ref();
+        let members = overview.map_or(&self.local_members, |overview| &overview.members);
         members.iter().find(|member| member.node == id)
     }
 
@@ -441,7 +445,7 @@ impl Facts<'_> {
             Some(MemberRole::Voter) => Role::Follower,
             Some(MemberRole::Promoting) => Role::Promoting,
             Some(MemberRole::Learner) => Role::Learner,
-            // Without a leader, a node knows only its own status.
+            // A node that is joining is not in its own membership yet.
             None if id == self.own.0 && self.leadership.role == raft::Role::Learner => Role::Learner,
             None if id == self.own.0 => Role::Follower,
             None => Role::Unknown,
@@ -543,7 +547,7 @@ impl Facts<'_> {
 
     fn of_node(&self, node: &NodeStatus, median_clock: Option<i64>) -> Vec<Finding> {
         let mut found = Vec::new();
-        // Without a leader every node looks unreachable, and that is already reported.
+        // Without an overview, this node may be the one that is cut off, and that is already reported.
         if self.overview.is_some() && !node.reachable {
             found.push(self.unreachable(node));
             return found;

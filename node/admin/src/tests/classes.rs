@@ -389,6 +389,7 @@ async fn status_shows_a_draining_disk_and_the_class_it_blocks() {
             own: (service.agreement.node, about.clone()),
             overview,
             received: [(service.agreement.node, received(about))].into(),
+            local_members: Vec::new(),
             cut_off: Vec::new(),
             failed_probes: Vec::new(),
             probe_errors: [].into(),

@@ -59,6 +59,7 @@ async fn facts_of<'a>(world: &'a World, service: &AdminService) -> Facts<'a> {
         own: (service.agreement.node, About::default()),
         overview,
         received: [(service.agreement.node, received(About::default()))].into(),
+        local_members: Vec::new(),
         cut_off: Vec::new(),
         failed_probes: Vec::new(),
         probe_errors: [].into(),

@@ -87,7 +87,7 @@ fn content(status: &ClusterStatus, redundancy: &Health, parts: Parts) -> Html {
         status
             .nodes
             .iter()
-            .filter(|node| matches!(node.role(), Role::Leader | Role::Follower))
+            .filter(|node| matches!(node.role(), Role::Leader | Role::Follower | Role::Promoting))
     };
     let total = voters().count();
     let up = voters().filter(|node| node.reachable).count();
