@@ -131,12 +131,15 @@ impl Shipper {
             }
         }
         let mut listed = holders.iter().flat_map(|holder| holder.files.keys());
-        position.has_gap = listed.any(|name| {
+        let looks_cut_off = listed.any(|name| {
             name.kind == archive::Kind::Last
                 && name.incarnation == incarnation
                 && is_needed(name)
                 && (position.pruned_until_ms..position.since_ms).contains(&name.end)
         });
+        // A file that no listing shows may be on a backend that is down or refuses its key.
+        let knows_all_files = is_all_reachable && holders.iter().all(|holder| holder.is_listed);
+        position.has_gap = looks_cut_off && (knows_all_files || position.has_gap);
         progress.rescued.clear();
         self.write_head(&position, true).await;
         for holder in &holders {
