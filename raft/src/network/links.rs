@@ -117,7 +117,8 @@ impl Connector {
         let connected = self.try_all().await;
         match &connected {
             Ok(_) if lost.swap(false, Ordering::Relaxed) => {
-                tracing::info!(peer = %name, ?lane, "reconnected to a peer");
+                // At the level of the loss, so that a log that shows one shows the other.
+                tracing::warn!(peer = %name, ?lane, "reconnected to a peer");
             }
             Ok(_) => tracing::debug!(peer = %name, ?lane, "connected to a peer"),
             Err(error) if !lost.swap(true, Ordering::Relaxed) => {

@@ -254,6 +254,8 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
         }
         if adapter == Adapter::Current && !needs_opening(&parts.backends, &settings) {
             if told.take().is_some() {
+                // At the level of the failure, so that a log that shows one shows the other.
+                tracing::warn!(backend = %settings.name, "backend can be used now");
                 parts
                     .local_status
                     .set_problem_of(Code::BackendNotAttached, settings.name.as_str(), None);

@@ -16,6 +16,7 @@ use crate::jobs::scheduling::per_backend::PerBackend;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
 use crate::node_report::NodeReport;
+use crate::replicas::Backends;
 
 /// How often circuits are asked whether a probe is due: small beside the jitter of the default timeout.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
@@ -34,6 +35,25 @@ const SILENT_AFTER: Duration = Duration::from_secs(3);
 pub(crate) struct ProbeBackends {
     probes: PerBackend,
     clocks: ProviderClocks,
+    /// The attached backends that were unusable at the last step.
+    failing: BTreeSet<BackendId>,
+}
+
+impl ProbeBackends {
+    /// Both lines are warnings, so that a log that shows an outage also shows its end.
+    fn log_changes(&mut self, backends: &Backends) {
+        let failing = BTreeSet::from_iter(backends.failing());
+        let changed = failing.symmetric_difference(&self.failing);
+        for attached in changed.filter_map(|id| backends.get(*id)) {
+            let backend = attached.backend.name();
+            if failing.contains(&attached.id) {
+                tracing::warn!(%backend, "backend is failing");
+            } else {
+                tracing::warn!(%backend, "backend is usable again");
+            }
+        }
+        self.failing = failing;
+    }
 }
 
 impl Job for ProbeBackends {
@@ -46,6 +66,7 @@ impl Job for ProbeBackends {
 
     async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
         self.clocks.step(shared);
+        self.log_changes(&shared.backends);
         for attached in shared.backends.all() {
             let backends = Arc::clone(&shared.backends);
             self.probes
