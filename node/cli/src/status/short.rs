@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_admin::proto::{Assessment, BackendSpace, ClusterStatus, Health, NodeStatus};
+use api_admin::proto::{Assessment, BackendSpace, ClusterStatus, Health, NodeStatus, Role};
 use console::{Color, style};
 use node_common::findings::Code;
 use node_common::findings::groups::{Line, Reported, by_cause};
@@ -100,11 +100,12 @@ fn describe(line: &Line<'_>) -> String {
 fn nodes(status: &ClusterStatus, health: &Health, assessment: &Assessment) -> String {
     let mut rows = table(&["NODE", "ROLE", "VERSION", "S3", ">STORED", ">FREE"]);
     for node in &status.nodes {
-        // Only a leader knows which nodes are reachable. One that has lost its majority still reports them.
+        // Without a leader, nothing is known of a node that has no role.
         let is_reported = assessment.findings.iter().any(|found| {
             found.code == Code::PeerUnreachable.name() && found.node.as_ref() == Some(&node.name)
         });
-        let is_away = is_reported || (status.leader.is_some() && !node.reachable);
+        let is_known = status.leader.is_some() || node.role() != Role::Unknown;
+        let is_away = is_reported || (is_known && !node.reachable);
         let state = if is_away { "unreachable" } else { role(node.role()) };
         let report = node.report.as_ref();
         let disks: Vec<_> = health.spaces.iter().filter(|space| owns(node, space)).collect();
@@ -178,21 +179,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_a_leader_only_reported_nodes_are_unreachable() {
+    fn without_a_leader_only_known_nodes_are_unreachable() {
         let mut status = ClusterStatus::default();
-        for name in ["a", "b"] {
+        for name in ["a", "b", "c"] {
             status.nodes.push(NodeStatus {
                 name: name.to_owned(),
                 ..NodeStatus::default()
             });
         }
+        status.nodes[2].set_role(Role::Follower);
         let mut found = crate::status::finding(Code::PeerUnreachable, String::new());
         found.node = Some("b".to_owned());
         let mut assessment = Assessment::default();
         assessment.findings.push(found);
         let shown = nodes(&status, &Health::default(), &assessment);
         let away: Vec<_> = shown.lines().map(|line| line.contains("unreachable")).collect();
-        assert_eq!(away, [false, false, true], "{shown}");
+        assert_eq!(away, [false, false, true, true], "{shown}");
     }
 
     #[test]
