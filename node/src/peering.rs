@@ -9,7 +9,7 @@ use node_cluster::renewal::Renewal;
 use node_cluster::replacement::{self, Held};
 use node_config::ClusterConfig;
 use node_config::tls::credentials::PeerTls;
-use node_config::tls::{DISK_PROTOCOL, INSPECT_PROTOCOL, KEYS_PROTOCOL, WORK_PROTOCOL};
+use node_config::tls::{CACHE_PROTOCOL, DISK_PROTOCOL, INSPECT_PROTOCOL, KEYS_PROTOCOL, WORK_PROTOCOL};
 use node_server::http::bind;
 use node_server::lifecycle::AssembleError;
 use node_server::peers::{Dialer, ExpiryWatch, ListenerLimits, PeerCall, PeerPortPolicy, ProvenListener};
@@ -132,6 +132,14 @@ async fn route(
                     && let Some(queue) = renewal.access.work_queue.get()
                 {
                     drop(queue.try_send(call.stream));
+                }
+            }
+            // If the stream is dropped, the caller has a cache miss.
+            Some(CACHE_PROTOCOL) => {
+                if members.contains(&call.stream.name)
+                    && let Some(chunks) = renewal.access.shared_chunks()
+                {
+                    serving.spawn(chunks.serve(call.stream));
                 }
             }
             Some(KEYS_PROTOCOL) => {

@@ -164,6 +164,8 @@ pub const CACHE_MISSES: &str = "s3o_cache_misses_total";
 pub const CACHE_EVICTIONS: &str = "s3o_cache_evictions_total";
 pub const CACHE_SIZE: &str = "s3o_cache_size_bytes";
 pub const CACHE_ENTRIES: &str = "s3o_cache_entries";
+pub const CACHE_PEER_READS: &str = "holdfast_cache_peer_reads_total";
+pub const CACHE_PEER_DROPPED: &str = "holdfast_cache_peer_dropped_total";
 pub const BLOBS_SUSPECT: &str = "s3o_blobs_suspect";
 pub const BLOBS_HELD: &str = "s3o_replication_held";
 pub const MASS_SUSPICION: &str = "s3o_mass_suspicion";
@@ -772,6 +774,16 @@ pub const CATALOGUE: &[Metric] = &[
     counter(CACHE_EVICTIONS, &[], "Entries evicted from the cache's memory."),
     gauge(CACHE_SIZE, &[], "Bytes in the cache's memory."),
     gauge(CACHE_ENTRIES, &[], "Entries in the cache's memory."),
+    counter(
+        CACHE_PEER_READS,
+        &["outcome"],
+        "Lookups in another node's cache; outcome is `hit`, `miss`, `failed`, or `skipped` after repeated failures.",
+    ),
+    counter(
+        CACHE_PEER_DROPPED,
+        &[],
+        "Chunks and removals that were not sent to another node's cache, because the queue was full or the node failed.",
+    ),
     counter(
         CLEANUP_QUEUE_PROCESSED,
         &["status"],

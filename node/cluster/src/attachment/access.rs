@@ -5,19 +5,22 @@ use std::io;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use node_backend::disk::{DiskServer, RemoteDisk};
 use node_backend::s3::ProviderClass;
 use node_config::tls::credentials::PeerTls;
-use node_config::tls::{DISK_PROTOCOL, TlsError, WORK_PROTOCOL};
+use node_config::tls::{CACHE_PROTOCOL, DISK_PROTOCOL, TlsError, WORK_PROTOCOL};
 use node_config::{BackendKind, BackendSecrets, BackendSettings, ClusterSettings, Config, NO_NODE};
 use node_server::peers::Dialer;
 use node_storage::jobs::RemoteWorkers;
+use node_storage::replicas::{ChunkStore, DialHome, SharedChunks};
 use parking_lot::Mutex;
 use raft::PeerStream;
+use raft::memory::MemoryLimit;
 use raft_machine::{Fault, ReadTables, queries};
+use raft_types::records::{NodeRecord, VoteWish};
 use raft_types::{BackendName, Feature, NodeName};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
@@ -29,6 +32,10 @@ const HANDSHAKES: usize = 8;
 
 /// A dial stops waiting for its turn if none succeeds for this long, so that dials to a silent node do not queue up.
 const HANDSHAKE_WAIT: Duration = Duration::from_secs(1);
+
+/// The bytes of chunks that may wait for their homes in the shared cache, on the smallest node and on a large one.
+const SMALLEST_CHUNK_QUEUE: usize = 8 << 20;
+const FULL_CHUNK_QUEUE: usize = 48 << 20;
 
 /// The handshakes with one node.
 #[derive(Debug)]
@@ -60,6 +67,9 @@ pub struct BackendAccess {
     /// The cluster's nodes; empty until the metadata is read.
     members: Arc<Mutex<Vec<NodeName>>>,
     handshakes: Arc<Mutex<BTreeMap<NodeName, Arc<Handshakes>>>>,
+    gateway_prefix: Option<Arc<str>>,
+    /// Weak, because the cache dials through a clone of this.
+    shared_chunks: Arc<Mutex<Weak<SharedChunks>>>,
 }
 
 impl BackendAccess {
@@ -101,6 +111,8 @@ impl BackendAccess {
                 .into(),
             members: Arc::default(),
             handshakes: Arc::default(),
+            gateway_prefix: local.gateway_prefix().map(Arc::from),
+            shared_chunks: Arc::default(),
         })
     }
 
@@ -109,7 +121,12 @@ impl BackendAccess {
         if queries::has_feature(tables, Feature::Packs)? {
             self.disks.packing().enable();
         }
-        let nodes: Vec<_> = queries::nodes(tables)?
+        let nodes = queries::nodes(tables)?;
+        if let Some(chunks) = self.shared_chunks() {
+            let homes = nodes.iter().filter(|(_, node)| self.is_cache_home(node));
+            chunks.set_members(homes.map(|(_, node)| node.name.clone()).collect());
+        }
+        let nodes: Vec<_> = nodes
             .into_iter()
             .map(|(_, node)| (node.name, node.address))
             .collect();
@@ -118,6 +135,37 @@ impl BackendAccess {
             .lock()
             .extend(nodes.into_iter().filter(|(_, address)| !address.is_empty()));
         Ok(())
+    }
+
+    /// Gateways come and go, and each change of the homes loses cached chunks.
+    fn is_cache_home(&self, node: &NodeRecord) -> bool {
+        let prefix = self.gateway_prefix.as_deref();
+        let is_gateway = node.vote == VoteWish::Learner
+            && prefix.is_some_and(|prefix| node.name.as_str().starts_with(prefix));
+        !is_gateway && !node.leaving
+    }
+
+    /// Joins `local` with the other nodes' chunk stores, and serves it to them for as long as the result is kept.
+    pub fn share_chunks(
+        &self,
+        local: Arc<dyn ChunkStore>,
+        tables: &impl ReadTables,
+    ) -> Result<Arc<SharedChunks>, Fault> {
+        let access = self.clone();
+        let dial: DialHome = Arc::new(move |node: NodeName| {
+            let access = access.clone();
+            Box::pin(async move { access.dial(CACHE_PROTOCOL, &node).await })
+        });
+        let queue_bytes = MemoryLimit::of_process().scale(SMALLEST_CHUNK_QUEUE, FULL_CHUNK_QUEUE);
+        let chunks = Arc::new(SharedChunks::new(self.own.clone(), local, dial, queue_bytes));
+        *self.shared_chunks.lock() = Arc::downgrade(&chunks);
+        self.follow(tables)?;
+        Ok(chunks)
+    }
+
+    /// The result of [`share_chunks`](Self::share_chunks), while it is kept.
+    pub fn shared_chunks(&self) -> Option<Arc<SharedChunks>> {
+        self.shared_chunks.lock().upgrade()
     }
 
     /// Adds the addresses of nodes that have none yet.

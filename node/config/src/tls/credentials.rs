@@ -146,6 +146,7 @@ impl Credentials {
             super::WORK_PROTOCOL.to_vec(),
             super::INSPECT_PROTOCOL.to_vec(),
             super::KEYS_PROTOCOL.to_vec(),
+            super::CACHE_PROTOCOL.to_vec(),
         ];
         let mut of_admins = server(&trust.admins, chain.clone(), key.clone_key()).map_err(wrong)?;
         // gRPC libraries require this. Clients that offer no protocol are still accepted.

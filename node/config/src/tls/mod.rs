@@ -31,5 +31,8 @@ pub const WORK_PROTOCOL: &[u8] = b"holdfast-work/1";
 /// The ALPN name of the streams on which a node asks another about its problems and directories.
 pub const INSPECT_PROTOCOL: &[u8] = b"holdfast-inspect/1";
 
+/// The ALPN name under which nodes share their read caches.
+pub const CACHE_PROTOCOL: &[u8] = b"holdfast-cache/1";
+
 /// The ALPN name under which nodes fetch new keys.
 pub const KEYS_PROTOCOL: &[u8] = b"holdfast-keys/1";

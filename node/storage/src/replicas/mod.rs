@@ -53,6 +53,7 @@ pub(crate) use read::checked::CheckedBody;
 pub use read::chunks::ChunkStore;
 #[cfg(any(test, feature = "testing"))]
 pub use read::chunks::memory::MemoryChunks;
+pub use read::chunks::shared::{DialHome, SharedChunks};
 pub(crate) use read::key_table::{KeySource, KeyTable};
 pub use read::offline::OfflineReader;
 pub(crate) use read::pieces::PieceRead;

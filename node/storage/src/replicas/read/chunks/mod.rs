@@ -6,6 +6,7 @@
 
 #[cfg(any(test, feature = "testing"))]
 pub(in crate::replicas) mod memory;
+pub(in crate::replicas) mod shared;
 
 use std::fmt::Debug;
 use std::ops::Range;

@@ -1,0 +1,1 @@
+//! Tests of the shared cache over in-memory streams.
