@@ -22,6 +22,7 @@ pub mod names;
 #[cfg(test)]
 mod orchestrator_names;
 mod price;
+mod quota_use;
 mod replication;
 pub mod targets;
 mod url;
@@ -37,6 +38,7 @@ pub use maintenance::{
 };
 pub use node_backend::https;
 pub use price::Price;
+pub use quota_use::QuotaUse;
 pub use replication::{MinSpread, ReplicationSettings, Shortage};
 pub use url::url_origin;
 

@@ -482,6 +482,15 @@ catalogue! {
     CostForecast = "cost-forecast", Note with alert, after 0,
         "The month is forecast to cost more than `cost.monthly_limit`."
         => "See what costs most with `holdfast admin backends usage`. Only budgets and quotas stop spending.";
+    QuotaNearlyFull = "quota-nearly-full", Note with alert, after 0,
+        "A backend has used 80 % of its quota, and too few others are below that."
+        => "Raise a quota with `holdfast admin backends set NAME --quota SIZE`, free space or add a backend.";
+    BucketQuotaNearlyFull = "bucket-quota-nearly-full", Note with alert, after 0,
+        "A bucket has used 80 % of its quota. At most 20 are listed."
+        => "Delete objects, or raise the bucket's `quota_bytes`.";
+    UserQuotaNearlyFull = "user-quota-nearly-full", Note with alert, after 0,
+        "The buckets of a user have used 80 % of that user's quota. At most 20 users are listed."
+        => "Delete objects, or raise the user's quota.";
     ProviderUnchecked = "provider-unchecked", Note, after 0,
         "A request budget is too small to check an idle provider now, so it may have failed unnoticed."
         => "Test it with `holdfast admin backends probe NAME`.";

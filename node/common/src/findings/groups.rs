@@ -201,6 +201,7 @@ impl<'a> Reported<'a> {
             }
             Code::GarbageStuck => (is_down || is_over_budget) && self.concerns(symptom.subject),
             Code::ClassFull => cause == Code::QuotaFull,
+            Code::QuotaNearlyFull => matches!(cause, Code::QuotaFull | Code::ClassFull),
             Code::SpreadUnmet => is_down || cause == Code::BackendCordoned,
             Code::BackupDelayed => is_over_budget,
             Code::ObjectsUnreadable | Code::BackupDegraded => is_down || is_over_budget,

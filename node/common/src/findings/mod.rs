@@ -99,6 +99,20 @@ mod tests {
     }
 
     #[test]
+    fn problems_and_marked_notes_alert() {
+        assert!(Code::ALL.iter().all(|code| code.alerts() || !code.is_problem()));
+        for warning in [
+            Code::BudgetForecast,
+            Code::CostForecast,
+            Code::QuotaNearlyFull,
+            Code::KitMissing,
+        ] {
+            assert!(warning.alerts() && !warning.is_problem(), "{warning:?}");
+        }
+        assert!(!Code::SingleReplica.alerts());
+    }
+
+    #[test]
     fn reference_page_lists_every_code() {
         // Each code is a heading, so that links can point to it. They follow this sentence, and end the page.
         const MARKER: &str = "from `raft/types/src/status_code.rs`.\n";
@@ -111,8 +125,13 @@ mod tests {
                 0 => String::new(),
                 seconds => format!(", after {seconds} s"),
             };
+            let mark = if code.alerts() && !code.is_problem() {
+                " with alert"
+            } else {
+                ""
+            };
             expected += &format!(
-                "\n### `{}`\n\n{} (*{}{delay}*)\n\nRemedy: {}\n",
+                "\n### `{}`\n\n{} (*{}{mark}{delay}*)\n\nRemedy: {}\n",
                 code.name(),
                 code.meaning(),
                 code.severity().name(),

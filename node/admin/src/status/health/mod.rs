@@ -10,6 +10,7 @@ mod lifecycle;
 mod notes;
 mod overdue;
 mod policies;
+mod quotas;
 mod rechecks;
 mod removed;
 mod repair_cost;
@@ -84,6 +85,7 @@ impl<'a> Findings<'a> {
                 findings.redundancy(census?).map_err(Error::from)
             });
             findings.check("space", Self::space);
+            findings.check("backend quotas", Self::backend_quotas);
             findings.check("free capacity", Self::capacity);
             findings.check("writes", Self::writes);
         }
@@ -138,6 +140,7 @@ impl<'a> Findings<'a> {
         self.check("kept replicas", Self::kept_replicas);
         self.check("clocks", Self::clocks);
         self.check("erasure coding", Self::blocked_coding);
+        self.check("bucket and user quotas", Self::bucket_and_user_quotas);
         self.check("policies", Self::policies);
         self.lifecycle_prefixes();
         self.check("restorable span", Self::restorable);

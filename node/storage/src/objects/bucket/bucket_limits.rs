@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_s3::port::{Caller, Error};
-use node_common::human;
+use node_common::{QuotaUse, human};
 use raft::View;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_types::records::Versioning;
-use raft_types::{ObjectKey, PrincipalName};
+use raft_types::{BucketName, ObjectKey, PrincipalName};
 
 use crate::objects::errors::{limit_reached, state_fault};
 use crate::objects::gateway::Gateway;
@@ -71,6 +71,34 @@ impl Gateway {
             .filter_map(|role| policy.role_quota(role))
             .chain(quota)
             .min())
+    }
+
+    /// The buckets that have a quota, by name.
+    pub fn bucket_quotas(&self, view: &View) -> Result<Vec<(BucketName, QuotaUse)>, Fault> {
+        let policy = self.parts.backends.policy();
+        let mut quotas = Vec::new();
+        for (name, overrides) in &policy.buckets {
+            if let Some(limit) = overrides.quota
+                && let Some((id, _)) = queries::bucket_by_name(view, name)?
+            {
+                let used = used_bytes(view, id)?;
+                quotas.push((name.clone(), QuotaUse { used, limit }));
+            }
+        }
+        Ok(quotas)
+    }
+
+    /// The owners of buckets who have a quota, by name.
+    pub fn owner_quotas(&self, view: &View) -> Result<Vec<(PrincipalName, QuotaUse)>, Fault> {
+        let anonymous = Caller::anonymous();
+        let mut quotas = Vec::new();
+        for owner in self.owners.all(view)? {
+            if let Some(limit) = self.quota_of_owner(view, &anonymous, &owner)? {
+                let used = self.owners.used_bytes(view, &owner)?;
+                quotas.push((owner, QuotaUse { used, limit }));
+            }
+        }
+        Ok(quotas)
     }
 
     /// The quotas of the bucket and of its owner.

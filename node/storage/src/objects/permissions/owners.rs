@@ -28,6 +28,14 @@ impl Owners {
         buckets.into_iter().map(|id| used_bytes(view, id)).sum()
     }
 
+    /// Every user who owns a bucket, by name.
+    pub(crate) fn all(&self, view: &View) -> Result<Vec<PrincipalName>, Fault> {
+        let index = self.updated(view)?;
+        let mut owners: Vec<_> = index.owned.iter().map(|(owner, _)| owner).collect();
+        owners.dedup();
+        Ok(owners.into_iter().cloned().collect())
+    }
+
     /// Whether the cluster has at least `count` buckets.
     pub(crate) fn has_buckets(&self, view: &View, count: u64) -> Result<bool, Fault> {
         // Ids are sequential, so most clusters never need the index.

@@ -1,6 +1,7 @@
 //! This node's view of each backend (ADR 66). Every write builds the views, so the fields cost one row per backend.
 //! Figures that need more rows are computed on request.
 
+use node_common::QuotaUse;
 use node_planner::{Availability, Candidate, FailureDomain, UnitPrices};
 use raft::View;
 use raft_machine::{Fault, ReadTables, queries};
@@ -191,6 +192,13 @@ fn lower(one: Option<u64>, other: Option<u64>) -> Option<u64> {
 }
 
 impl Backends {
+    /// The part of a backend's `quota_bytes` that is unavailable to new replicas. `None` if it has no quota.
+    pub fn quota_use(&self, backend: &BackendView) -> Option<QuotaUse> {
+        let limit = self.quotas().limit(&backend.row.name)?;
+        let used = limit.saturating_sub(backend.quota_left()?);
+        Some(QuotaUse { used, limit })
+    }
+
     /// The view of every backend that is not removed.
     pub fn survey(&self, tables: &View) -> Result<Vec<BackendView>, Fault> {
         self.survey_rows(tables, tables.backends()?)
