@@ -49,6 +49,7 @@ pub use places::Places;
 pub use problem::{Problem, Problems, Warning};
 pub use render::differences::SettingChange;
 pub use render::effective::{Difference, Effective, REDACTED, TakesEffect};
+pub use render::kit::KitSelections;
 pub use render::reference::reference_page;
 pub use schema::access::{BucketSettings, UserSettings};
 pub use schema::backup::BackupConfig;

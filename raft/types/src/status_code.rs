@@ -467,6 +467,9 @@ catalogue! {
     KitMissing = "kit-missing", Note with alert, after 0,
         "No recovery kit was written."
         => "Run `holdfast admin backups recovery-kit FILE`.";
+    KitClassesOutdated = "kit-classes-outdated", Note with alert, after 0,
+        "The storage classes have changed since the recovery kit was written. A recovery without a backup would use the earlier ones."
+        => "Run `holdfast admin backups recovery-kit FILE`.";
     LoginsDiffer = "logins-differ", Note, after 0,
         "Nodes have different console logins or admin tokens, so a replaced one may still work."
         => "Put the same text in every node's file, and reload.";

@@ -33,6 +33,7 @@ use raft_types::{Feature, InvalidName};
 
 use crate::problem::{Problem, Warning};
 use crate::render::document::document;
+use crate::render::kit;
 use crate::render::statement::statement;
 use crate::schema::RootKeys;
 use crate::schema::field::FromSection;
@@ -200,7 +201,7 @@ fn cluster(
         sessions: SessionSettings::from_keys(&root.sessions),
         uploads: UploadSettings::from_keys(&root.uploads),
         statement: statement(tree),
-        statement_without_limits: statement(&formerly_stored.without_limits()),
+        kit_statements: kit::statements(&formerly_stored),
         document: document(tree),
         former: Some(Arc::new(protection::former(&formerly_stored, root))),
     };

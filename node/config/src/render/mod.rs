@@ -3,6 +3,7 @@
 pub(crate) mod differences;
 pub(crate) mod document;
 pub(crate) mod effective;
+pub(crate) mod kit;
 pub(crate) mod reference;
 pub(crate) mod statement;
 pub(crate) mod urls;

@@ -72,29 +72,6 @@ impl Section {
         root
     }
 
-    /// The root section without the backends' quotas, budgets and prices, and without the cache's size.
-    pub(crate) fn without_limits(&self) -> Self {
-        const KEYS: [&str; 9] = [
-            "quota_bytes",
-            "api_request_limit",
-            "egress_byte_limit",
-            "ingress_byte_limit",
-            "request_limits",
-            "unmetered",
-            "billing_day",
-            "billing_timezone",
-            "price",
-        ];
-        let mut root = self.clone();
-        root.values.retain(|name, _| !matches!(*name, "cost" | "cache"));
-        if let Some((Value::Sections(backends), _)) = root.values.get_mut("backends") {
-            for backend in backends {
-                backend.values.retain(|name, _| !KEYS.contains(name));
-            }
-        }
-        root
-    }
-
     /// The path of a key of this section.
     pub(crate) fn path_of(&self, key: &str) -> String {
         join(&self.path, key)

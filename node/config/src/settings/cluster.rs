@@ -14,6 +14,7 @@ use node_planner::RoutingStrategy;
 use raft_types::commands::DeclaredBucket;
 use raft_types::{BackendName, BucketName, Feature};
 
+use crate::render::kit::KitSelections;
 use crate::render::statement::Statement;
 use crate::settings::old_formats::v0_7::FormerSettings;
 use crate::values::storage::{BackendKind, Sharing};
@@ -117,7 +118,7 @@ pub struct ClusterSettings {
     /// The features that are needed because a key is present, each with that key.
     pub(crate) feature_keys: Vec<(Feature, String)>,
     pub(crate) statement: Statement,
-    pub(crate) statement_without_limits: Statement,
+    pub(crate) kit_statements: KitSelections<Statement>,
     pub(crate) document: Statement,
     /// What differs below `Feature::DefaultProtection`; `None` if these settings are in that form.
     pub(crate) former: Option<Arc<FormerSettings>>,
@@ -249,10 +250,11 @@ impl ClusterSettings {
         Fingerprint(mac(self.statement.0.as_slice()))
     }
 
-    /// The [`fingerprint`](Self::fingerprint) that the settings would have without the backends' quotas, budgets and
-    /// prices. It is the same at every feature level.
-    pub fn fingerprint_without_limits(&self, mac: impl FnOnce(&[u8]) -> [u8; 32]) -> Fingerprint {
-        Fingerprint(mac(self.statement_without_limits.0.as_slice()))
+    /// The [fingerprints](Self::fingerprint) of the settings that a recovery kit depends on. They are the same at every
+    /// feature level.
+    pub fn kit_fingerprints(&self, mac: impl Fn(&[u8]) -> [u8; 32]) -> KitSelections<Fingerprint> {
+        self.kit_statements
+            .map(|statement| Fingerprint(mac(statement.0.as_slice())))
     }
 }
 

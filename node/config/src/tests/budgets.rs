@@ -151,8 +151,8 @@ fn cost_keys_are_stored_and_need_their_feature() {
     assert!(stored.required_features().contains(&Feature::Bills));
     // They do not make a recovery kit outdated.
     assert_eq!(
-        given.statement_without_limits.0.as_slice(),
-        unset.statement_without_limits.0.as_slice()
+        given.kit_statements.all.0.as_slice(),
+        unset.kit_statements.all.0.as_slice()
     );
 }
 

@@ -51,8 +51,8 @@ fn a_new_size_is_live_and_keeps_the_recovery_kit_current() {
         .collect();
     assert_eq!(changes, [("cache.size", false)]);
     assert_eq!(
-        after.statement_without_limits.0.as_slice(),
-        before.statement_without_limits.0.as_slice()
+        after.kit_statements.all.0.as_slice(),
+        before.kit_statements.all.0.as_slice()
     );
     assert_eq!(resized(&after, Off).document(), before.document());
 }

@@ -76,10 +76,7 @@ fn false_is_stored_only_from_the_level() {
     assert_eq!(stored.replication.shortage, Shortage::Recorded);
     assert_ne!(given.fingerprint(digest), unset.fingerprint(digest));
     // A recovery kit depends on this one.
-    assert_eq!(
-        given.fingerprint_without_limits(digest),
-        unset.fingerprint_without_limits(digest)
-    );
+    assert_eq!(given.kit_fingerprints(digest), unset.kit_fingerprints(digest));
 
     let former = given.without_default_protection();
     assert_eq!(former.document(), unset.document());

@@ -9,8 +9,8 @@ use api_admin::proto::{RecoveryKit, RecoveryKitReceipt};
 use node_cluster::enrollment::bundle::{Bundle, CA_CERTIFICATE, CA_KEY, REVOKED};
 use node_cluster::replacement::Held;
 use node_common::audit;
-use node_config::ClusterSettings;
 use node_config::tls::shut_out::without_replaced;
+use node_config::{ClusterSettings, Fingerprint, KitSelections};
 use node_crypto::Purpose;
 use node_server::lifecycle::AssembleError;
 use raft_machine::{job_rows, queries, secrets};
@@ -20,12 +20,13 @@ use raft_types::{Feature, Outcome};
 
 use super::failed;
 use crate::base::error::Error;
-use crate::base::old_formats::v0_6;
+use crate::base::old_formats::{v0_6, v0_7};
 use crate::base::service::{AdminService, require};
 use crate::handlers::settings::refused;
 
 /// What a kit depends on. Its fingerprint has [`PART_BYTES`] for each. Append new parts, because stored rows have fewer.
-const PARTS: [&str; 9] = [
+const PARTS: [&str; 11] = [
+    // Includes the targets of events and the storage classes, so only release 0.7.0 compares it.
     "the settings",
     "the nodes",
     "the master key",
@@ -35,10 +36,16 @@ const PARTS: [&str; 9] = [
     "this node's backend credentials",
     "encryption.vault",
     "encryption.previous_keys",
+    "the settings",
+    CLASSES,
 ];
+/// The one part that matters only to a recovery without a backup.
+pub(crate) const CLASSES: &str = "the storage classes";
+/// The part with the essential settings. The next one covers them together with the storage classes.
+const ESSENTIAL: usize = 9;
 /// The parts that every release has written.
 const MIN_PARTS: usize = 4;
-/// The parts after this one come from the writer's own file, which may differ from those of the other nodes.
+/// The parts between this one and [`ESSENTIAL`] come from the writer's own file, which may differ from those of the other nodes.
 const WRITER: usize = 5;
 const PART_BYTES: usize = 8;
 
@@ -173,12 +180,47 @@ impl AdminService {
         };
         // A node that lacks the pending keys reports that itself.
         let pending = self.pending_keys().await.unwrap_or_default();
-        let mut current = self.kit_fingerprint(&pending).await?;
-        if let Some(row) = queries::settings(&self.metadata.local())? {
-            let whole = self.kit_mac(hex::encode(row.fingerprint.0).as_bytes());
-            v0_6::accept_kit_fingerprint(&recorded, &whole[..PART_BYTES], &mut current);
-        }
-        Ok(Some(changed_parts(&recorded, &current)))
+        let current = self.kit_fingerprint(&pending).await?;
+        let mut changed = Vec::from_iter(self.changed_settings(&recorded)?);
+        changed.extend(changed_parts(&recorded, &current));
+        Ok(Some(changed))
+    }
+
+    /// Names the settings if essential ones have changed since the kit, or else the storage classes if those have.
+    fn changed_settings(&self, recorded: &[u8]) -> Result<Option<&'static str>, Error> {
+        let current = self.settings_fingerprints()?;
+        let parts: Vec<_> = recorded.chunks(PART_BYTES).collect();
+        let is_recorded = |index: usize, fingerprint: &[u8; 32]| {
+            self.kit_mac(hex::encode(fingerprint).as_bytes())
+                .starts_with(parts[index])
+        };
+        let (has_classes, has_essential) = if parts.len() > ESSENTIAL + 1 {
+            (
+                is_recorded(ESSENTIAL + 1, &current.without_events.0),
+                is_recorded(ESSENTIAL, &current.essential.0),
+            )
+        } else {
+            let of_v0_6 = v0_6::kit_settings(&self.metadata.local())?;
+            let is_first = |fingerprint: &[u8; 32]| is_recorded(0, fingerprint);
+            (
+                v0_7::kit_with_classes(&current)
+                    .iter()
+                    .chain(&of_v0_6)
+                    .any(is_first),
+                v0_7::kit_without_classes(&current).iter().any(is_first),
+            )
+        };
+        Ok(match (has_classes, has_essential) {
+            (true, _) => None,
+            (false, true) => Some(CLASSES),
+            (false, false) => Some(PARTS[ESSENTIAL]),
+        })
+    }
+
+    /// A restore takes the omitted settings from the backup. A recovery that cannot warns that they may be outdated.
+    fn settings_fingerprints(&self) -> Result<KitSelections<Fingerprint>, Error> {
+        let settings = self.current_settings()?;
+        Ok(settings.kit_fingerprints(|statement| self.kit_mac(statement)))
     }
 
     /// The backends' secrets in the cluster's settings, and those that only this node's file adds.
@@ -244,11 +286,7 @@ impl AdminService {
         let previous_keys = self.configured_previous_keys().await;
         let (shared_credentials, own_credentials) = self.backend_credentials()?;
         let view = self.metadata.local();
-        // A restore reads the backends whatever their quotas and budgets, and takes those from the backup. A
-        // recovery that cannot use the backup's settings warns that they may be outdated.
-        let settings = self
-            .current_settings()?
-            .fingerprint_without_limits(|statement| self.kit_mac(statement));
+        let settings = self.settings_fingerprints()?;
         let nodes = queries::nodes(&view)?;
         let mut nodes: Vec<_> = nodes
             .iter()
@@ -256,7 +294,7 @@ impl AdminService {
             .collect();
         nodes.sort();
         let parts: [String; PARTS.len()] = [
-            hex::encode(settings.0),
+            hex::encode(settings.all.0),
             nodes.join(" "),
             pending
                 .master
@@ -269,6 +307,8 @@ impl AdminService {
             own_credentials,
             vault,
             previous_keys,
+            hex::encode(settings.essential.0),
+            hex::encode(settings.without_events.0),
         ];
         let macs = parts.iter().map(|part| self.kit_mac(part.as_bytes()));
         Ok(macs.flat_map(|mac| mac.into_iter().take(PART_BYTES)).collect())
@@ -283,10 +323,13 @@ fn is_fingerprint(bytes: &[u8]) -> bool {
     bytes.len() >= MIN_PARTS * PART_BYTES && bytes.len().is_multiple_of(PART_BYTES)
 }
 
+/// Compares the parts other than the settings.
 fn changed_parts(recorded: &[u8], current: &[u8]) -> Vec<&'static str> {
     let pairs = recorded.chunks(PART_BYTES).zip(current.chunks(PART_BYTES));
     pairs
         .enumerate()
+        .take(ESSENTIAL)
+        .skip(1)
         .filter(|(_, (old, new))| old != new)
         .take_while(|(index, _)| *index != WRITER)
         .map(|(index, _)| PARTS[index])
@@ -352,7 +395,7 @@ mod tests {
         let whole = hex::encode(service.agreement.fingerprint(&own).0);
         service.config.lock().cluster = own;
         let fingerprint = service.kit_fingerprint(&Pending::default()).await.unwrap();
-        let mut released = fingerprint.clone();
+        let mut released = fingerprint[..ESSENTIAL * PART_BYTES].to_vec();
         released[..PART_BYTES].copy_from_slice(&service.kit_mac(whole.as_bytes())[..PART_BYTES]);
         for recorded in [released, fingerprint] {
             Box::pin(service.record_kit(&hex::encode(recorded)))
@@ -377,6 +420,45 @@ mod tests {
             Box::pin(edit).await.unwrap();
             let found = service.changed_since_kit().await.unwrap().unwrap();
             assert_eq!(found.concat(), changed, "{key}");
+        }
+    }
+
+    #[tokio::test]
+    async fn webhooks_keep_the_kit_current_and_classes_are_named_apart() {
+        let replica = json!({"name": "dr", "type": "s3", "endpoint": "https://dr.test", "access_key_id": "ID",
+            "secret_access_key": "secret", "grants": [{"bucket": "photos", "destination": "copy"}]});
+        let webhook = json!({"name": "hook", "type": "webhook", "endpoint": "https://hooks.test/a"});
+        // The second kit is one of release 0.7.0.
+        for parts in [PARTS.len(), ESSENTIAL] {
+            let world = Box::pin(World::new()).await;
+            let service = crate::tests::admin_service(&world);
+            let yaml = format!("backends: [{{name: memory-1, type: memory}}]\ntargets: [{replica}]");
+            let own = Loader::new().text("test", &yaml).load().unwrap().config.cluster;
+            Box::pin(service.agreement.reach(&own)).await.unwrap();
+            service.config.lock().cluster = own;
+            let fingerprint = service.kit_fingerprint(&Pending::default()).await.unwrap();
+            let recorded = hex::encode(&fingerprint[..parts * PART_BYTES]);
+            Box::pin(service.record_kit(&recorded)).await.unwrap();
+
+            for (key, value, changed) in [
+                ("targets", json!([webhook, replica]), ""),
+                (
+                    "notifications",
+                    json!({"endpoints": [{"url": "https://hooks.test/b", "events": ["*"]}]}),
+                    "",
+                ),
+                (
+                    "storage_classes",
+                    json!([{"name": "STANDARD_IA", "backends": ["memory-1"]}]),
+                    CLASSES,
+                ),
+                ("targets", json!([webhook]), "the settings"),
+            ] {
+                let edit = service.agreement.edit(|json| json[key] = value.clone());
+                Box::pin(edit).await.unwrap();
+                let found = service.changed_since_kit().await.unwrap().unwrap();
+                assert_eq!(found.concat(), changed, "{key} with {parts} parts");
+            }
         }
     }
 

@@ -42,6 +42,7 @@ use super::{Facts, failed_check, listed};
 use crate::base::census::{Census, Layout, Placement};
 use crate::base::error::Error;
 use crate::base::service::{AdminService, is_recent};
+use crate::handlers::cluster::kit;
 use crate::handlers::holders::Holders;
 use crate::handlers::space_use::SpaceUse;
 
@@ -470,6 +471,12 @@ impl<'a> Findings<'a> {
         let state = match changed.as_deref() {
             None => "missing",
             Some([]) => "current",
+            Some([kit::CLASSES]) => {
+                let what = "the recovery kit has earlier storage classes, which a recovery without a backup would use; \
+                            write a new one with `holdfast admin backups recovery-kit FILE`";
+                self.add(Code::KitClassesOutdated, what.to_owned());
+                "current"
+            }
             Some(changed) => {
                 let what = format!(
                     "the recovery kit is out of date after a change of {}; write a new one with `holdfast admin \
