@@ -31,7 +31,7 @@ pub struct Webhook {
     pub url: Uri,
     /// Event types, each of which may end with `*`.
     pub events: Vec<String>,
-    /// Only keys that start with this.
+    /// Only keys and backends whose name starts with this.
     pub prefix: String,
     /// Signs the requests.
     pub secret: Option<Zeroizing<String>>,
@@ -61,13 +61,27 @@ pub fn event_type(kind: EventKind) -> &'static str {
     }
 }
 
-/// Whether an entry of `events` selects a kind.
-pub fn selects_event(pattern: &str, kind: EventKind) -> bool {
+/// The CloudEvents type of the first circuit breaker of a backend that opens.
+pub const CIRCUIT_OPENED: &str = "backend.circuit.opened";
+/// The CloudEvents type of the last circuit breaker of a backend that closes.
+pub const CIRCUIT_CLOSED: &str = "backend.circuit.closed";
+/// The CloudEvents type of a backend whose quota is nearly full.
+pub const CAPACITY_WARNING: &str = "backend.capacity.warning";
+/// The types of the events of backends.
+pub const BACKEND_EVENTS: [&str; 3] = [CIRCUIT_OPENED, CIRCUIT_CLOSED, CAPACITY_WARNING];
+
+/// Whether an entry of `events` selects a CloudEvents type.
+pub fn selects_event(pattern: &str, name: &str) -> bool {
     pattern
         .strip_suffix('*')
-        .map_or(pattern == event_type(kind), |start| {
-            event_type(kind).starts_with(start)
-        })
+        .map_or(pattern == name, |start| name.starts_with(start))
+}
+
+impl Webhook {
+    /// Whether it gets events of this type about `subject`, which is a key or the name of a backend.
+    pub fn wants(&self, name: &str, subject: &str) -> bool {
+        subject.starts_with(&self.prefix) && self.events.iter().any(|pattern| selects_event(pattern, name))
+    }
 }
 
 impl AutomationSettings {

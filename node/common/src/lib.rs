@@ -27,7 +27,10 @@ mod replication;
 pub mod targets;
 mod url;
 
-pub use automation::{AutomationSettings, Webhook, event_type, selects_event};
+pub use automation::{
+    AutomationSettings, BACKEND_EVENTS, CAPACITY_WARNING, CIRCUIT_CLOSED, CIRCUIT_OPENED, Webhook,
+    event_type, selects_event,
+};
 pub use budget::{Billing, Budget, BudgetSettings, CostSettings, UsageFlush};
 pub use cache_size::CacheSize;
 pub use cipher_time::CipherTime;

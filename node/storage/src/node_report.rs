@@ -112,6 +112,9 @@ pub struct About {
     /// Its read cache. Release 0.7.0 sends none.
     #[prost(message, optional, tag = "60")]
     pub cache: Option<CacheReport>,
+    /// The consecutive failures of each backend whose circuit is open, by id. Empty from release 0.7.0.
+    #[prost(btree_map = "uint32, uint32", tag = "70")]
+    pub open_circuits: BTreeMap<u32, u32>,
     /// What its jobs have done since it leads; nothing of a follower.
     #[prost(message, repeated, tag = "110")]
     pub jobs: Vec<JobReport>,

@@ -231,6 +231,12 @@ impl Circuit {
         *self.succeeded_at.lock()
     }
 
+    /// The number of consecutive failures while the circuit is open or half-open, and `None` while it is closed.
+    pub fn failures_if_open(&self) -> Option<u32> {
+        let observed = self.observed.lock();
+        observed.outage.map(|_| observed.failures.count)
+    }
+
     /// Whether a request has failed since the last success. Never set while the breaker is disabled.
     pub fn has_failed(&self) -> bool {
         self.observed.lock().failures.count > 0

@@ -1,7 +1,7 @@
 //! Lifecycle rules and notification endpoints.
 
 use http::Uri;
-use node_common::{AutomationSettings, Webhook, selects_event};
+use node_common::{AutomationSettings, BACKEND_EVENTS, Webhook, event_type, selects_event};
 use raft_types::limits::EVENT_ENDPOINTS;
 use raft_types::records::EventKind;
 
@@ -63,11 +63,8 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> AutomationSe
                 "must name at least one event type, or `*`",
             );
         }
-        if events
-            .iter()
-            .any(|pattern| !EventKind::ALL.iter().any(|kind| selects_event(pattern, *kind)))
-        {
-            findings.warning(endpoint.events.path(), "has a type that is never sent; the types are `s3:ObjectCreated:*`, `s3:ObjectRemoved:*` and `lifecycle.delete`");
+        if !events.iter().all(|pattern| selects_any_event(pattern)) {
+            findings.warning(endpoint.events.path(), "has a type that is never sent; the types are `s3:ObjectCreated:*`, `s3:ObjectRemoved:*`, `lifecycle.delete`, `backend.circuit.*` and `backend.capacity.warning`");
         }
         let plain = text.split(['?', '#']).next().unwrap_or_default();
         let earlier = settings
@@ -99,6 +96,13 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> AutomationSe
         );
     }
     settings
+}
+
+fn selects_any_event(pattern: &str) -> bool {
+    let of_objects = EventKind::ALL.iter().map(|kind| event_type(*kind));
+    of_objects
+        .chain(BACKEND_EVENTS)
+        .any(|name| selects_event(pattern, name))
 }
 
 pub(super) fn webhook_url(key: &Entry<Option<String>>, findings: &mut Diagnostics) -> Option<Uri> {

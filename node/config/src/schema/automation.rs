@@ -33,7 +33,7 @@ section! {
 
 section! {
     struct NotificationKeys {
-        /// Webhooks that receive an event for each changed object; at most 16.
+        /// Webhooks that receive an event for each changed object, and the events of backends; at most 16.
         endpoints: List<EndpointKeys> = key(Form::Sections(EndpointKeys::KEYS)).live();
         /// Undelivered events that each bucket keeps for its targets, and that the `endpoints` keep together. Beyond
         /// that, or when a `data_dir` is short of space, the oldest are dropped. Defaults to 1 GiB.
@@ -47,7 +47,7 @@ section! {
         url: Option<String> = key(Form::Url).required().live();
         /// Event types to send. A trailing `*` matches any suffix.
         events: Option<Vec<String>> = key(Form::Texts).required().live();
-        /// Send only the events of keys that start with this.
+        /// Send only the events of keys, and of backends, whose name starts with this.
         prefix: Option<String> = key(Form::Text).live();
         /// Signs each body with HMAC-SHA256, in `X-Webhook-Signature`.
         secret: Option<Secret> = key(Form::Secret).live();

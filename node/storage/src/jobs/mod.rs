@@ -355,6 +355,7 @@ impl Jobs {
         jobs.add(|_| deliver::Deliver::default());
         jobs.add(|_| backends::drain::Drain);
         jobs.add(|_| backends::track_outages::TrackOutages::default());
+        jobs.add(|_| notify::queue_backend_events::QueueBackendEvents::default());
         jobs.add(|_| history::History::default());
         jobs.add(|_| garbage::trim_feeds::TrimFeeds::default());
         jobs.add(|_| sessions::keep_epochs::KeepEpochs);

@@ -159,6 +159,8 @@ features! {
     SharedCache since 11: "`cache.size`, which turns on the read cache of all nodes",
     /// A standby stores the term of the primary's leader.
     PrimaryTerms since 11: "a standby that hears from two primaries stops claiming to be complete",
+    /// The leader stores the events of each backend until `notifications.endpoints` have received them.
+    BackendEvents since 11: "the events `backend.circuit.opened`, `backend.circuit.closed` and `backend.capacity.warning`",
     /// The leader drops undelivered events, instead of the state machine at a fixed size.
     EventBacklog since 11: "undelivered events are kept up to a configurable limit, by default 1 GiB",
 }

@@ -50,6 +50,8 @@ pub enum JobRow<'a> {
     Recheck(BackendId),
     /// When the current outage of a backend began.
     Outage(BackendId),
+    /// The events of a backend that wait for delivery, and what the last ones reported.
+    BackendEvents(BackendId),
     /// The finished replicas without a row that sweeps have kept on a backend.
     KeptReplicas(BackendId),
     /// What the named work has spent of a backend's budgets this month.
@@ -108,6 +110,7 @@ impl<'a> JobRow<'a> {
             Self::PrimaryTerm => "primary-term".to_owned(),
             Self::Recheck(backend) => format!("recheck/{backend}"),
             Self::Outage(backend) => format!("outage/{backend}"),
+            Self::BackendEvents(backend) => format!("backend-events/{backend}"),
             Self::KeptReplicas(backend) => format!("kept-replicas/{backend}"),
             Self::Spending(work, backend) => format!("{work}-spending/{backend}"),
             Self::Marker(backend) => format!("marker-{backend}"),
@@ -139,6 +142,7 @@ impl<'a> JobRow<'a> {
             Self::PrimaryTerm,
             Self::Recheck(backend),
             Self::Outage(backend),
+            Self::BackendEvents(backend),
             Self::KeptReplicas(backend),
             Self::Spending(work, backend),
             Self::Marker(backend),
@@ -172,6 +176,8 @@ impl<'a> JobRow<'a> {
             Self::MarkerConflict | Self::Comparisons(_) | Self::CopiedLock(_) | Self::RecoveryKit => {
                 OnRecovery::Kept
             }
+            // Endpoints then learn that a circuit has closed. They may get an event again, with the same id.
+            Self::BackendEvents(_) => OnRecovery::Kept,
             // It names its incarnation. A recovery adopts those replicas, or quarantines them.
             Self::KeptReplicas(_) => OnRecovery::Kept,
             // Later recoveries order the branches of history by it.
@@ -204,6 +210,8 @@ impl<'a> JobRow<'a> {
             Self::RemovalOrder(_) | Self::Completeness(_) => OnDamage::Absent,
             // The leader stores it again, from its own observation.
             Self::Outage(_) => OnDamage::Absent,
+            // A circuit that is still open, or a quota that is still nearly full, is reported again.
+            Self::BackendEvents(_) => OnDamage::Absent,
             // The replicas then stay without being counted.
             Self::KeptReplicas(_) => OnDamage::Absent,
             // The next report writes it again, and two running primaries renew their conflict.
@@ -275,6 +283,7 @@ mod tests {
             (JobRow::PrimaryTerm, "primary-term"),
             (JobRow::Recheck(backend), "recheck/12"),
             (JobRow::Outage(backend), "outage/12"),
+            (JobRow::BackendEvents(backend), "backend-events/12"),
             (JobRow::KeptReplicas(backend), "kept-replicas/12"),
             (JobRow::Spending("scrub", backend), "scrub-spending/12"),
             (

@@ -1,8 +1,11 @@
 //! The `notify` job: delivers the event queue to the configured endpoints.
 //!
 //! Each endpoint has a cursor and a task of its own, so one that is down delays no other. The cursor moves after a
-//! page is delivered, so a new leader may repeat that page.
+//! page is delivered, so a new leader may repeat that page. Between pages, the task delivers the
+//! [events of backends](backend_events).
 
+mod backend_events;
+pub(super) mod queue_backend_events;
 mod status;
 mod webhook;
 
@@ -14,13 +17,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use node_common::findings::Code;
 use node_common::targets::Access;
-use node_common::{Webhook, event_type, names, selects_event};
+use node_common::{BACKEND_EVENTS, Webhook, event_type, names};
 use raft_machine::{Fault, queries};
-use raft_types::Command;
 use raft_types::commands::AdvanceEvents;
 use raft_types::records::EventCursor;
+use raft_types::{BackendId, BackendName, Command};
 use tokio::task::JoinHandle;
 
+use self::backend_events::{Outbox, endpoint_id};
 use self::status::Failures;
 use super::scheduling::runner::{Job, JobContext, Scope};
 use super::{AfterRecovery, JobError, JobId, Shared};
@@ -163,7 +167,11 @@ async fn serve(
     };
     failures.set(0, None);
     loop {
-        match deliver_page(&shared, &client, &webhook, &cursor_name, &label, &failures).await {
+        let round = async {
+            deliver_backend_events(&shared, &client, &webhook, &label, &failures).await?;
+            deliver_page(&shared, &client, &webhook, &cursor_name, &label, &failures).await
+        };
+        match round.await {
             Ok(true) => {}
             Ok(false) => next_tick(POLL).await,
             Err(error) => {
@@ -173,6 +181,52 @@ async fn serve(
             }
         }
     }
+}
+
+/// Delivers the oldest event of each backend that this endpoint lacks.
+async fn deliver_backend_events(
+    shared: &Shared,
+    client: &webhook::Client,
+    webhook: &Webhook,
+    label: &str,
+    failures: &Failures,
+) -> Result<(), JobError> {
+    let endpoint = endpoint_id(webhook);
+    for (id, backend) in subscribed_backends(shared, webhook)? {
+        let Some((event, time_ms)) = Outbox::read(&shared.metadata.local(), id)?.next_for(endpoint) else {
+            continue;
+        };
+        let body = webhook::backend_body(backend.as_str(), event, time_ms);
+        webhook::deliver(client, webhook, label, event.name(), body, |error| {
+            failures.set(0, error);
+        })
+        .await;
+        // Other endpoints and new events change the same row.
+        loop {
+            let command = {
+                let view = shared.metadata.local();
+                let mut outbox = Outbox::read(&view, id)?;
+                outbox.acknowledge(endpoint, event, time_ms);
+                outbox.store(&view, id)?
+            };
+            if shared.compare_and_set(command).await? {
+                break;
+            }
+            next_tick(POLL).await;
+        }
+    }
+    Ok(())
+}
+
+fn subscribed_backends(shared: &Shared, webhook: &Webhook) -> Result<Vec<(BackendId, BackendName)>, Fault> {
+    let view = shared.metadata.local();
+    let rows = view.backends()?.iter();
+    let wanted = rows.filter(|(_, row)| {
+        BACKEND_EVENTS
+            .iter()
+            .any(|event| webhook.wants(event, row.name.as_str()))
+    });
+    Ok(wanted.map(|(id, row)| (*id, row.name.clone())).collect())
 }
 
 /// Returns whether there was a page.
@@ -205,12 +259,7 @@ async fn deliver_page(
         .filter_map(|(number, row)| Some((number, row.as_ref()?)))
     {
         for (index, event) in row.events.iter().enumerate() {
-            if event.key.as_str().starts_with(&webhook.prefix)
-                && webhook
-                    .events
-                    .iter()
-                    .any(|pattern| selects_event(pattern, row.kind))
-            {
+            if webhook.wants(event_type(row.kind), event.key.as_str()) {
                 lanes[(hasher.hash_one(event.key.as_str()) % LANES) as usize].push((
                     row,
                     event,

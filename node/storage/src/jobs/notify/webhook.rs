@@ -8,6 +8,7 @@ use raft_time::{Age as _, ExponentialBackoff};
 use raft_types::records::{Event, EventsRecord};
 use sha2::{Digest as _, Sha256};
 
+use super::backend_events::BackendEvent;
 use crate::targets::webhook::post;
 pub(super) use crate::targets::webhook::{Client, client};
 
@@ -19,30 +20,43 @@ pub(super) const BACKOFF: ExponentialBackoff =
 pub(super) fn body(row: &EventsRecord, event: &Event, position: (u64, usize)) -> Bytes {
     let sequencer = format!("{:016x}{:02x}", position.0, position.1);
     // A restore can repeat a position, but not with the same time.
-    let id = Sha256::digest(format!(
-        "{sequencer} {} {}/{}",
+    let identity = format!("{sequencer} {} {}/{}", row.time.0, row.bucket, event.key.as_str());
+    let data = serde_json::json!({
+        "bucket": row.bucket.as_str(),
+        "key": event.key.as_str(),
+        "size": event.etag.map(|_| event.size),
+        "etag": event.etag.map(|etag| etag.to_string()),
+        "version_id": event.version.map(|version| version.to_string()),
+        "delete_marker": event.is_marker,
+        "sequencer": sequencer,
+    });
+    cloud_event(
+        &identity,
+        event_type(row.kind),
         row.time.0,
-        row.bucket,
-        event.key.as_str()
-    ));
-    let time = jiff::Timestamp::from_millisecond(row.time.0.cast_signed()).unwrap_or_default();
+        event.key.as_str(),
+        &data,
+    )
+}
+
+/// The same for every delivery of an event.
+pub(super) fn backend_body(backend: &str, event: BackendEvent, time_ms: u64) -> Bytes {
+    let identity = format!("{} {time_ms} {backend}", event.name());
+    cloud_event(&identity, event.name(), time_ms, backend, &event.data(backend))
+}
+
+fn cloud_event(identity: &str, name: &str, time_ms: u64, subject: &str, data: &serde_json::Value) -> Bytes {
+    let id = Sha256::digest(identity);
+    let time = jiff::Timestamp::from_millisecond(time_ms.cast_signed()).unwrap_or_default();
     let json = serde_json::json!({
         "specversion": "1.0",
         "id": format!("evt_{}", hex::encode(&id[..12])),
         "source": "/s3-orchestrator",
-        "type": event_type(row.kind),
+        "type": name,
         "time": time.to_string(),
-        "subject": event.key.as_str(),
+        "subject": subject,
         "datacontenttype": "application/json",
-        "data": {
-            "bucket": row.bucket.as_str(),
-            "key": event.key.as_str(),
-            "size": event.etag.map(|_| event.size),
-            "etag": event.etag.map(|etag| etag.to_string()),
-            "version_id": event.version.map(|version| version.to_string()),
-            "delete_marker": event.is_marker,
-            "sequencer": sequencer,
-        },
+        "data": data,
     });
     json.to_string().into()
 }

@@ -58,6 +58,7 @@ impl Shared {
             about: About {
                 activity: self.backends.usage().clients.activity.report(),
                 full_backends: self.backends.refusing_as_full().iter().map(|id| id.0).collect(),
+                open_circuits: self.backends.open_circuits(),
                 master_keys: self.keys.masters.ids(),
                 primary_key: self.keys.masters.primary().unwrap_or_default(),
                 ..self

@@ -1,6 +1,6 @@
 //! Decisions that follow from the view of a backend: the order of reads, and which work its budgets allow.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use node_backend::Operation;
@@ -151,6 +151,13 @@ impl Backends {
         let all = self.all().into_iter();
         all.filter(|attached| !self.is_usable(attached.id))
             .map(|attached| attached.id)
+            .collect()
+    }
+
+    /// The consecutive failures of each backend whose circuit is open, by id.
+    pub(crate) fn open_circuits(&self) -> BTreeMap<u32, u32> {
+        let all = self.all().into_iter();
+        all.filter_map(|attached| Some((attached.id.0, attached.circuit.failures_if_open()?)))
             .collect()
     }
 
