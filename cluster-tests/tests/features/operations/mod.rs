@@ -11,6 +11,7 @@ pub(crate) mod job_board;
 pub(crate) mod machines;
 mod managed_settings;
 mod monitoring;
+mod outages;
 mod packs;
 mod status;
 mod storage_classes;

@@ -257,6 +257,67 @@ async fn status_does_not_count_on_a_provider_that_died_while_idle() {
 }
 
 #[tokio::test]
+async fn status_gives_the_age_of_what_it_knows_of_providers() {
+    let world = World::new().await;
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    let disks_only = health(&world).await.assessment.unwrap();
+    assert_eq!(disks_only.provider_silence_ms, None);
+
+    world.change_policy(|policy| policy.backends[0].is_provider = true);
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    let idle = health(&world).await.assessment.unwrap();
+    assert!(idle.provider_silence_ms >= Some(50), "{idle:?}");
+    assert!(idle.summary.concat().contains("last seen working"), "{idle:?}");
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn blobs_are_doubtful_once_all_their_providers_fail_a_check() {
+    let world = World::with(Options::two_copies()).await;
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    world.price_egress();
+    let service = admin_service(&world);
+    for (backend, doubtful) in [(0, 0), (1, 1)] {
+        let down = Fault::FailBefore(|| ErrorKind::Unavailable);
+        world.backends[backend]
+            .script
+            .on(Operation::Get, When::Always, down);
+        let id = world.backends[backend].id;
+        world.attached.check_if_idle(id, Duration::ZERO, 1).await;
+        let (_, health) = service.assess_for(Caller::Monitor).await;
+        // Without a circuit breaker both still count, as they do while another node has not noticed.
+        assert_eq!(health.unreadable_blobs, 0);
+        let assessment = health.assessment.unwrap();
+        assert_eq!(assessment.doubtful_blobs, doubtful);
+        assert_eq!(
+            assessment.summary.concat().contains("may be unreadable"),
+            doubtful > 0
+        );
+    }
+    drop(service);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn refused_reads_are_shown_unless_the_figures_explain_them() {
+    let world = World::new().await;
+    world.put("k", &bytes(1, 100_000)).await.unwrap();
+    let refusal = Some("clients get 429 for reads".to_owned());
+    world.local_status.set_problem(Code::ObjectsUnreadable, refusal);
+    for (egress, unreadable_blobs) in [(1 << 30, 0), (1, 1)] {
+        world.limit_egress(0, egress);
+        let health = health(&world).await;
+        assert_eq!(health.unreadable_blobs, unreadable_blobs);
+        assert!(health.has_unreadable_objects());
+        let mut findings = health.assessment.unwrap().findings;
+        findings.retain(|found| found.code == Code::ObjectsUnreadable.name());
+        assert_eq!(findings.len(), 1, "{findings:?}");
+        assert_eq!(findings[0].node.is_some(), unreadable_blobs == 0);
+    }
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn writes_do_not_hide_that_a_provider_refuses_reads() {
     let world = World::new().await;
     world.change_policy(|policy| policy.backends[0].is_provider = true);

@@ -208,6 +208,14 @@ mod tests {
     }
 
     #[test]
+    fn refused_reads_replace_the_survivable_failures() {
+        let report = three_nodes(vec![finding(Code::ObjectsUnreadable, "429".to_owned())]);
+        for text in [short_text(&report), report.full_text()] {
+            assert!(text.starts_with("some objects cannot be read now\n"), "{text}");
+        }
+    }
+
+    #[test]
     fn only_the_short_form_groups_by_cause() {
         let mut findings = vec![finding(Code::BudgetSpent, "spent".to_owned())];
         for node in ["a", "b"] {

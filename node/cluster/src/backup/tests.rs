@@ -357,6 +357,41 @@ async fn a_failed_survey_reports_its_error_and_no_drain() {
 }
 
 #[tokio::test]
+async fn a_file_is_missing_only_if_every_backend_was_listed() {
+    let world = Box::pin(World::with(node_storage::testing::Options::two_copies())).await;
+    let shipper = eager_shipper(&world);
+    for key in ["a", "b", "c"] {
+        world.put(key, &bytes(1, 100)).await.unwrap();
+        Box::pin(shipper.step()).await.unwrap();
+    }
+    let saved = || position::Position::read(&world.metadata.local()).unwrap();
+    let complete_since = saved().since_ms;
+    let holders = shipper.list_holders().await.unwrap();
+    let mut names = holders[0].files.keys();
+    let first_log = *names.find(|name| name.kind == archive::Kind::Log).unwrap();
+    let survey = async || {
+        let mut progress = shipper::Progress::default();
+        Box::pin(shipper.survey_if_due(&mut progress, saved()))
+            .await
+            .unwrap();
+        assert!(saved().since_ms > complete_since);
+        saved().has_gap
+    };
+
+    // The only copy is behind a revoked key.
+    holders[1].delete(|name| *name == first_log).await;
+    let script = &world.backends[0].script;
+    let denied = Fault::FailBefore(|| node_backend::ErrorKind::Denied);
+    let rule = script.on(Operation::List, When::Always, denied);
+    assert!(!survey().await);
+
+    script.end(rule);
+    holders[0].delete(|name| *name == first_log).await;
+    assert!(survey().await);
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_failed_commit_neither_raises_nor_clears_the_upkeep_problem() {
     let world = World::new().await;
     let shipper = eager_shipper(&world);

@@ -151,6 +151,32 @@ mod tests {
     }
 
     #[test]
+    fn a_claim_is_only_as_new_and_certain_as_the_providers_responses() {
+        let mut health = Health {
+            survivable_node_failures: Some(1),
+            survivable_backend_failures: Some(1),
+            ..Health::default()
+        };
+        health.restorable.get_or_insert_default();
+        for (kit, age_ms, doubtful_blobs, start) in [
+            ("current", 2_000, 0, "your data is safe"),
+            ("current", 40_000, 0, "your data was safe 40 s ago"),
+            ("missing", 108_000, 0, "your data was readable 1 min ago, but"),
+            ("current", 2_000, 1, "some objects may be unreadable"),
+        ] {
+            health.recovery_kit = kit.to_owned();
+            let assessment = Assessment {
+                leader: Some("one".to_owned()),
+                provider_silence_ms: Some(age_ms),
+                doubtful_blobs,
+                ..Assessment::default()
+            };
+            let sentence = verdict(&health, &assessment).sentence;
+            assert!(sentence.starts_with(start), "{sentence}");
+        }
+    }
+
+    #[test]
     fn green_needs_redundancy_a_backup_and_a_current_kit() {
         assert_eq!(verdict_after(|_| {}, &[]).tone, "good");
         let changes: [fn(&mut Health); 7] = [

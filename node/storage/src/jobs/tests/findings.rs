@@ -11,9 +11,10 @@ use super::scanned_rows::turn;
 use crate::jobs::backends::watch_backends::ProbeBackends;
 use crate::jobs::encryption::rotate_masters::RotateMasters;
 use crate::jobs::reporting::report::SendReports;
+use crate::jobs::reporting::report_usage::ReportUsage;
 use crate::jobs::scheduling::runner::Job;
 use crate::node_report::read_refusals;
-use crate::testing::{World, bytes};
+use crate::testing::{Options, World, bytes};
 
 /// Steps the job until the code is set or clear, as `is_set` says.
 pub(super) async fn step_until(world: &World, job: &mut impl Job, code: Code, is_set: bool) {
@@ -87,5 +88,25 @@ async fn a_rotation_is_reported_while_a_node_has_another_master_key() {
     assert_set_while_leading(&world, &mut job, Code::RotationWaiting).await;
     handle.report(session, same.encode()).await.unwrap();
     step_until(&world, &mut job, Code::RotationWaiting, false).await;
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_read_over_all_budgets_is_an_outage_until_one_is_raised() {
+    let world = World::with(Options::two_copies()).await;
+    world.put("k", &bytes(1, 100_000)).await.unwrap();
+    let mut job = ReportUsage {
+        clients_flushed: raft_time::monotonic(),
+        reached: [].into(),
+    };
+    for (backend, egress, is_refused) in [(0, 50_000, false), (1, 50_000, true)] {
+        world.limit_egress(backend, egress);
+        assert_eq!(world.get("k").await.is_err(), is_refused);
+        job.step(&mut turn(&world)).await.unwrap();
+        assert_eq!(world.local_status.is_set(Code::ObjectsUnreadable), is_refused);
+    }
+    world.limit_egress(0, 1 << 30);
+    job.step(&mut turn(&world)).await.unwrap();
+    assert!(!world.local_status.is_set(Code::ObjectsUnreadable));
     world.shutdown().await;
 }

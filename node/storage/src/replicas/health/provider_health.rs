@@ -281,6 +281,30 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_hang_lasts_while_gets_wait_and_none_succeeds() {
+        for is_answered in [false, true] {
+            let mut health = ProviderHealth::default();
+            let sent_at = Instant::now();
+            for expected in [false, true] {
+                health.read_waits(sent_at);
+                assert_eq!(health.hangs(), expected);
+                tokio::time::advance(HANG_AFTER).await;
+            }
+            if is_answered {
+                health.time_read(Duration::ZERO);
+            } else {
+                tokio::time::advance(HANG_KEPT).await;
+            }
+            // Another wait starts anew, and one that a later get has overtaken does not count.
+            for expected in [false, !is_answered] {
+                health.read_waits(sent_at);
+                assert_eq!(health.hangs(), expected);
+                tokio::time::advance(HANG_AFTER).await;
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn key_checks_are_rate_limited() {
         let mut health = ProviderHealth::default();
         for expected in [true, false] {

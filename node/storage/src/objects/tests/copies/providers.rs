@@ -86,6 +86,64 @@ async fn provider_with_late_reads_is_named() {
 }
 
 #[tokio::test]
+async fn a_provider_is_named_while_a_reader_waits_for_it() {
+    let world = world(1, 1, 1).await;
+    world.change_policy(|policy| policy.backends[0].is_provider = true);
+    world.put("k", &bytes(1, SMALL)).await.unwrap();
+    let script = &world.backends[0].script;
+    let rule = script.on(Operation::Get, When::Always, Fault::Stall);
+    let hang = async {
+        script.until_fired(rule, 1).await;
+        tokio::time::pause();
+        tokio::time::sleep(Duration::from_secs(7)).await;
+        tokio::time::resume();
+        assert_named(&world, "does not respond to reads");
+        assert!(world.attached.hangs(world.backends[0].id));
+        script.end(rule);
+        script.release().await;
+    };
+    let (read, ()) = tokio::join!(world.get("k"), hang);
+    read.unwrap();
+    assert_eq!(world.attached.provider_problem(), None);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_new_key_ends_refusals_without_a_write() {
+    let world = with_provider(2).await;
+    let rule = on_puts(&world, 0, DENIED);
+    for _ in 0..3 {
+        store(&world, "k", SMALL).await;
+        probe(&world).await;
+    }
+    world.backends[0].script.end(rule);
+    assert_named(&world, "refuses writes");
+
+    let attached = world.attached.get(world.backends[0].id).unwrap();
+    world.attached.key_changed(attached.backend.name());
+    assert_eq!(world.attached.provider_problem(), None);
+    let writes = world.attached.condition(attached.id).writes;
+    assert_eq!(writes, node_planner::Availability::Up);
+
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_new_key_is_checked_at_once_if_the_old_one_was_denied() {
+    let world = with_provider(2).await;
+    world.backends[0].script.on(Operation::Get, When::Always, DENIED);
+    let attached = world.attached.get(world.backends[0].id).unwrap();
+    attached.check_identity().await.unwrap_err();
+    probe(&world).await;
+
+    world.attached.key_changed(attached.backend.name());
+    assert!(!world.attached.condition(attached.id).refuses_key);
+    probe(&world).await;
+    assert_named(&world, "refuses reads");
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn only_refusals_count_as_refused_writes() {
     for (fault, is_refusal) in [(DENIED, true), (REFUSED, false)] {
         let world = with_provider(2).await;
