@@ -23,6 +23,7 @@ use super::admin_service;
 use super::status::{assess, of, received, seat};
 use crate::base::census::Caller;
 use crate::base::error::Error;
+use crate::handlers::cluster::kit::CLASSES;
 use crate::status::health::Findings;
 use crate::status::{Assessed, Facts, Tables};
 use crate::{AdminService, Administrator};
@@ -194,6 +195,23 @@ async fn a_failed_check_hides_no_other() {
         assert_eq!(findings.health.survivable_node_failures, None);
     }
     assert!(!shows(&world, Code::CheckFailed).await);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn changed_classes_alone_are_a_note() {
+    let world = World::new().await;
+    let service = admin_service(&world);
+    {
+        let facts = facts_of(&world, &service).await;
+        let view = world.metadata.local();
+        for (changed, is_problem) in [(vec![CLASSES], false), (vec![CLASSES, "the nodes"], true)] {
+            let list = Findings::of(&service, &view, &facts, Ok(None), Ok(Some(changed))).list;
+            let has = |code| list.iter().any(|found| found.code == code);
+            assert_eq!(has(Code::KitOutdated), is_problem);
+            assert_eq!(has(Code::KitClassesOutdated), !is_problem);
+        }
+    }
     world.finish().await;
 }
 

@@ -19,6 +19,7 @@ mod jobs;
 mod kept_replicas;
 mod providers;
 mod questions;
+mod quotas;
 mod reach;
 mod rechecks;
 mod replication;

@@ -178,3 +178,21 @@ fn max_backlog_is_stored_and_needs_its_feature() {
         assert_eq!(features.contains(&Feature::EventBacklog), expected.is_some());
     }
 }
+
+#[test]
+fn backend_events_are_known_types() {
+    for (pattern, is_known) in [
+        ("backend.*", true),
+        ("backend.circuit.opened", true),
+        ("backend.capacity.warning", true),
+        ("backend.drain.completed", false),
+    ] {
+        let yaml =
+            format!("notifications: {{endpoints: [{{url: 'https://hooks.test/a', events: ['{pattern}']}}]}}");
+        let warnings = super::minimal(&yaml).warnings;
+        let warns = warnings
+            .iter()
+            .any(|warning| warning.to_string().contains("never sent"));
+        assert_eq!(warns, !is_known, "{pattern}");
+    }
+}

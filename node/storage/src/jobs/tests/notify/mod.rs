@@ -1,5 +1,6 @@
 //! Delivery of events to webhooks. The size of an object identifies its event.
 
+mod backends;
 mod backlog;
 mod receiver;
 mod rules;
