@@ -138,6 +138,12 @@ impl Layout {
         HEADER_LEN as u64 + index as u64 * ((1 << self.chunk.log2) + TAG_LEN as u64)
     }
 
+    /// The stored offsets of a chunk and its tag.
+    pub const fn stored_chunk(&self, index: u32) -> Range<u64> {
+        let start = self.chunk_offset(index);
+        start..start + self.stored_in_chunk(index) as u64
+    }
+
     /// Stored bytes of header and chunks; the footer begins at this offset.
     pub const fn body_len(&self) -> u64 {
         HEADER_LEN as u64 + self.plaintext_len + self.chunk_count() as u64 * TAG_LEN as u64

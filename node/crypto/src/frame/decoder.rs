@@ -187,6 +187,16 @@ impl Decoder {
         self.map.layout().chunk_offset(index) + self.map.layout().stored_in_chunk(index) as u64
     }
 
+    /// The chunks of the range that have not been verified yet.
+    pub const fn remaining_chunks(&self) -> Range<u32> {
+        self.next..self.map.last_chunk() + 1
+    }
+
+    /// Expects the first chunk without the header before it. Each chunk's tag still covers the expected header.
+    pub const fn skip_header(&mut self) {
+        self.header_left = 0;
+    }
+
     /// Takes back the last `chunks` chunks of an uncompressed blob. Call [`resume`](Self::resume) next.
     pub fn rewind(&mut self, chunks: u32) {
         self.next = self.next.saturating_sub(chunks).max(self.map.first_chunk());

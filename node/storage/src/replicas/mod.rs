@@ -58,7 +58,9 @@ pub(crate) use read::key_table::{KeySource, KeyTable};
 pub use read::offline::OfflineReader;
 pub(crate) use read::pieces::PieceRead;
 pub use read::reader::BlobReader;
-pub(crate) use read::reader::{ClaimSignal, PieceStream, ReadError, SuspectReport};
+pub(crate) use read::reader::{
+    CachedPrefix, ChunkAccess, ClaimSignal, PieceStream, ReadError, SuspectReport,
+};
 pub use read::shards::{ShardCursor, ShardFile, shard_layout};
 pub use read::verify::{Depth, Verification};
 pub use write::commit::commit;

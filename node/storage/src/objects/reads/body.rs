@@ -7,11 +7,13 @@
 //! - From any source, with a reservation for the worst case. A long read from a provider may use `parallel` ranges,
 //!   and an open-ended one may begin with short gets (`slow_start`).
 //!
-//! The last two take their chunks from a `Reading` (`reading`), which may `prefetch` the next blobs.
+//! The last two take their chunks from a `Reading` (`reading`), which serves what is `cached`, and may `prefetch` the
+//! next blobs.
 
 mod borrowing;
 mod budgets;
 mod buffered_range;
+mod cached;
 mod decrypt_pipeline;
 mod parallel;
 mod prefetch;
@@ -34,7 +36,6 @@ use self::reading::Reading;
 use super::read_ahead;
 use super::source::ContentSource;
 use crate::metadata::RequestView;
-use crate::objects::errors::read_over_budget;
 use crate::objects::memory::{SLOW_DOWN, held_by};
 use crate::replicas::PieceRead;
 
@@ -132,13 +133,15 @@ impl ObjectBody {
         // Refuse now what the budgets would break in mid-body.
         if floor.is_none() {
             reading.allow_slow_start(length);
+        } else {
+            // The floor does not cover batches of chunks.
+            reading.chunks = None;
         }
-        if reading.needs_budget_check() && Box::pin(reading.exceeds_budgets(view)).await? {
-            if !reading.uses_cache {
-                return Err(read_over_budget());
-            }
-            // The cache may have the bytes. Otherwise the first get is refused, provided that it is not cut.
-            reading.slow_start = None;
+        if reading.needs_budget_check() {
+            Box::pin(reading.check_budgets(view)).await?;
+        }
+        if reading.chunks.is_some() {
+            Box::pin(reading.avoid_partial_hit_in_outage(view)).await?;
         }
 
         // Stream from disks, with a loan for everything beyond the floor.

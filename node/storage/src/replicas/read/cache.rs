@@ -1,33 +1,22 @@
-//! The read cache: verified plaintext in memory, and optionally ciphertext on disk.
+//! The memory tier of the read cache: verified plaintext of short reads. The other tiers hold `chunks`.
 //!
-//! A blob never changes, so no entry is ever stale. Bytes from disk are verified exactly like bytes from a backend.
+//! A blob never changes, so no entry is ever stale.
 
-use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use foyer::{
-    BlockEngineConfig, Cache, Code, DeviceBuilder, Event, EventListener, FsDeviceBuilder, HybridCache,
-    HybridCachePolicy, S3FifoConfig,
-};
+use foyer::{Cache, Event, EventListener, S3FifoConfig};
 use node_backend::BodyMemory;
-use node_backend::space::Reserve;
 use node_common::names;
 use raft::Opaque;
 use raft_types::BlobId;
 use tracing::Instrument;
 
-use super::cache_files;
-use crate::disk_gauge::DiskGauge;
-
 /// The memory that an entry takes besides its bytes.
 const ENTRY_OVERHEAD: u64 = 384;
-/// The disk tier is a ring of files, each held open: at most this many, of at least this size.
-const DISK_FILES: (usize, usize) = (256, 16 << 20);
 
 /// A range of a blob's plaintext that consists of whole chunks, or of whole frames if the blob is compressed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -36,43 +25,22 @@ pub(crate) struct CacheKey {
     pub(super) range: Range<u64>,
 }
 
-/// Caches what clients read.
+/// Caches short reads in memory.
 #[derive(Debug)]
 pub struct ReadCache {
     memory: Opaque<Cache<CacheKey, Bytes>>,
-    /// Used for its disk tier alone, so that every entry in memory is charged to `alive`.
-    disk: Option<Opaque<HybridCache<CacheKey, Bytes>>>,
-    disk_lock: Option<File>,
-    disk_gauge: Option<Arc<DiskGauge>>,
-    reserve: Reserve,
     /// Covers the entries in `memory`, those being fetched, and evicted ones that slow clients still hold.
     alive: BodyMemory,
     max_read: u64,
+    /// Whether it also caches blobs that have a replica on a disk.
+    pub(super) includes_disks: bool,
 }
 
 /// The bytes of an entry.
 pub(crate) struct CachedRange {
     pub(crate) bytes: Bytes,
-    /// Whether this read got them without a request to a backend.
+    /// Whether they were in memory, or another read has loaded them.
     pub(super) is_hit: bool,
-}
-
-/// How a missing entry is to be read.
-pub(crate) enum Fill {
-    /// From these stored bytes or, where they are damaged, from the replicas.
-    Decode(Bytes),
-    /// From the replicas.
-    Fetch {
-        /// Whether the stored bytes are wanted too.
-        records: bool,
-    },
-}
-
-/// The result of a [`Fill`].
-pub(crate) struct Filled {
-    pub(super) plaintext: Vec<u8>,
-    pub(crate) stored: Option<Vec<u8>>,
-    pub(super) used_backend: bool,
 }
 
 impl ReadCache {
@@ -88,46 +56,19 @@ impl ReadCache {
             .build();
         Self {
             memory: Opaque::new(memory),
-            disk: None,
-            disk_lock: None,
-            disk_gauge: None,
-            reserve: Reserve::default(),
             alive: BodyMemory::new(size.saturating_add(size / 2)),
             max_read,
+            includes_disks: true,
         }
     }
 
-    /// Sets the reserve that a disk tier added afterwards leaves free.
+    /// Skips blobs that have a replica on a disk.
     #[must_use]
-    pub fn with_reserve(self, reserve: Reserve) -> Self {
-        Self { reserve, ..self }
-    }
-
-    /// Adds a tier of `size` bytes in `directory`, with the entries that an earlier process left there.
-    ///
-    /// # Errors
-    /// The directory is not writable, or another node uses it. `StorageFull` if the tier does not fit.
-    pub async fn with_disk(mut self, directory: &Path, size: u64) -> io::Result<Self> {
-        self.disk_lock = Some(cache_files::claim(directory, size)?);
-        cache_files::check_space(directory, size, &self.reserve)?;
-        let device = FsDeviceBuilder::new(directory)
-            .with_capacity(size as usize)
-            .build()
-            .map_err(io::Error::other)?;
-        let engine =
-            BlockEngineConfig::new(device).with_block_size((size as usize / DISK_FILES.0).max(DISK_FILES.1));
-        let disk = HybridCache::builder()
-            .with_policy(HybridCachePolicy::WriteOnInsertion)
-            // No entry fits. foyer would log a warning about a capacity of 0.
-            .memory(1)
-            .with_weighter(|_: &CacheKey, _: &Bytes| 2)
-            .with_shards(1)
-            .storage()
-            .with_engine_config(engine);
-        self.disk = Some(Opaque::new(disk.build().await.map_err(io::Error::other)?));
-        cache_files::allocate(directory)?;
-        self.disk_gauge = Some(DiskGauge::new(directory));
-        Ok(self)
+    pub fn for_providers_only(self) -> Self {
+        Self {
+            includes_disks: false,
+            ..self
+        }
     }
 
     /// Whether a read of `length` bytes uses the cache.
@@ -135,7 +76,7 @@ impl ReadCache {
         length <= self.max_read
     }
 
-    /// Whether [`in_memory`](Self::in_memory) would find `key`. Counts no hit.
+    /// Whether [`in_memory`](Self::in_memory) would find `key`.
     pub(super) fn has_in_memory(&self, key: &CacheKey, size: u64) -> bool {
         let whole = CacheKey {
             range: 0..size,
@@ -153,7 +94,6 @@ impl ReadCache {
             Some(whole) => whole.slice(key.range.start as usize..key.range.end as usize),
             None => self.memory.get(key)?.value().clone(),
         };
-        metrics::counter!(names::CACHE_HITS).increment(1);
         Some(CachedRange { bytes, is_hit: true })
     }
 
@@ -173,69 +113,33 @@ impl ReadCache {
             [only] => only.clone(),
             several => self.alive.try_take(key.weight())?.attach(several.concat().into()),
         };
-        metrics::counter!(names::CACHE_HITS).increment(1);
         Some(CachedRange { bytes, is_hit: true })
     }
 
     /// Loads an entry with `fill`, once for all concurrent callers. `None` if that fails or there is no memory for it.
-    pub(crate) async fn load<F: Future<Output = Option<Filled>> + Send>(
+    pub(crate) async fn load(
         &self,
         key: &CacheKey,
-        is_encrypted: bool,
-        fill: impl FnOnce(Fill) -> F + Send + 'static,
+        fill: impl Future<Output = Option<Vec<u8>>> + Send + 'static,
     ) -> Option<CachedRange> {
-        let has_fetched = Arc::new(AtomicBool::new(false));
+        let has_filled = Arc::new(AtomicBool::new(false));
         let load = {
-            let key = key.clone();
+            let weight = key.weight();
             let alive = self.alive.clone();
-            let has_fetched = Arc::clone(&has_fetched);
-            let disk = self.disk.as_deref().filter(|_| is_encrypted).cloned();
-            // A copy-on-write file system needs free space even to overwrite allocated blocks.
-            let space = self
-                .disk_gauge
-                .as_ref()
-                .and_then(|gauge| gauge.read(&self.reserve));
-            let has_space = space.is_none_or(|space| space.usable > 0);
+            let has_filled = Arc::clone(&has_filled);
             async move {
-                let for_plaintext = alive.try_take(key.weight())?;
-                let for_stored = alive.try_take(if disk.is_some() { key.weight() } else { 0 })?;
-                let on_disk = match &disk {
-                    Some(disk) => disk
-                        .get(&key)
-                        .await
-                        .ok()
-                        .flatten()
-                        .map(|entry| entry.value().clone()),
-                    None => None,
-                };
-                let filled = fill(on_disk.map_or(
-                    Fill::Fetch {
-                        records: disk.is_some() && has_space,
-                    },
-                    Fill::Decode,
-                ))
-                .await?;
-                has_fetched.store(filled.used_backend, Ordering::Relaxed);
-                // Counted here, because the load goes on if its caller disconnects.
-                metrics::counter!(names::CACHE_MISSES).increment(filled.used_backend.into());
-                match (disk, filled.stored) {
-                    (Some(disk), Some(stored)) => drop(disk.insert(key, for_stored.attach(stored.into()))),
-                    (Some(disk), None) if filled.used_backend => disk.remove(&key),
-                    _ => {}
-                }
-                Some(for_plaintext.attach(filled.plaintext.into()))
+                let memory = alive.try_take(weight)?;
+                has_filled.store(true, Ordering::Relaxed);
+                Some(memory.attach(fill.await?.into()))
             }
         };
         let load = || async { load.await.ok_or(io::Error::from(io::ErrorKind::NotFound)) }.in_current_span();
         let entry = self.memory.get_or_fetch(key, load).await.ok();
-        let is_hit = entry.is_some() && !has_fetched.load(Ordering::Relaxed);
-        metrics::counter!(names::CACHE_HITS).increment(is_hit.into());
-        metrics::counter!(names::CACHE_MISSES).increment(entry.is_none().into());
         metrics::gauge!(names::CACHE_SIZE).set(self.memory.usage() as f64);
         metrics::gauge!(names::CACHE_ENTRIES).set(self.memory.entries() as f64);
         Some(CachedRange {
             bytes: entry?.value().clone(),
-            is_hit,
+            is_hit: !has_filled.load(Ordering::Relaxed),
         })
     }
 }
@@ -243,25 +147,6 @@ impl ReadCache {
 impl CacheKey {
     fn weight(&self) -> u64 {
         self.range.end - self.range.start + ENTRY_OVERHEAD
-    }
-}
-
-impl Code for CacheKey {
-    fn encode(&self, writer: &mut impl io::Write) -> foyer::Result<()> {
-        u128::from_le_bytes(self.blob.0).encode(writer)?;
-        self.range.start.encode(writer)?;
-        self.range.end.encode(writer)
-    }
-
-    fn decode(reader: &mut impl io::Read) -> foyer::Result<Self> {
-        Ok(Self {
-            blob: BlobId(u128::decode(reader)?.to_le_bytes()),
-            range: u64::decode(reader)?..u64::decode(reader)?,
-        })
-    }
-
-    fn estimated_size(&self) -> usize {
-        size_of::<Self>()
     }
 }
 
@@ -280,8 +165,6 @@ impl EventListener for CountEvictions {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
     const ENTRY: u64 = 10_000;
@@ -293,57 +176,22 @@ mod tests {
         }
     }
 
-    async fn read(cache: &ReadCache, number: u8, is_encrypted: bool) -> Option<CachedRange> {
-        let fill = move |fill| async move {
-            let plaintext = vec![number; ENTRY as usize];
-            Some(match fill {
-                Fill::Decode(stored) => Filled {
-                    plaintext: stored.into(),
-                    stored: None,
-                    used_backend: false,
-                },
-                Fill::Fetch { records } => Filled {
-                    stored: records.then(|| plaintext.clone()),
-                    plaintext,
-                    used_backend: true,
-                },
-            })
-        };
+    async fn read(cache: &ReadCache, number: u8) -> Option<CachedRange> {
+        let fill = std::future::ready(Some(vec![number; ENTRY as usize]));
         match cache.in_memory(&key(number), ENTRY) {
-            None => cache.load(&key(number), is_encrypted, fill).await,
+            None => cache.load(&key(number), fill).await,
             found => found,
         }
-    }
-
-    async fn close(cache: ReadCache) {
-        cache.disk.unwrap().close().await.unwrap();
-        // A process that another test is spawning may hold a copy of the descriptor.
-        cache.disk_lock.unwrap().unlock().unwrap();
-    }
-
-    #[tokio::test]
-    async fn the_directory_has_one_user_and_shrinks_with_its_size() {
-        let folder = tempfile::tempdir().unwrap();
-        let open = |size| ReadCache::new(20 * ENTRY, ENTRY).with_disk(folder.path(), size);
-        fs::write(folder.path().join("unrelated"), "").unwrap();
-        let cache = open(256 << 20).await.unwrap();
-        assert_eq!(
-            open(256 << 20).await.unwrap_err().to_string(),
-            "another node is using it"
-        );
-        close(cache).await;
-        close(open(128 << 20).await.unwrap()).await;
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 128 / 16 + 2);
     }
 
     #[tokio::test]
     async fn a_scan_does_not_evict_the_hot_set() {
         let cache = ReadCache::new(20 * ENTRY, 2 * ENTRY);
         for number in (0..10).chain(0..10).chain(10..=255) {
-            read(&cache, number, true).await.unwrap();
+            read(&cache, number).await.unwrap();
         }
         for number in 0..10 {
-            assert!(read(&cache, number, true).await.unwrap().is_hit, "{number}");
+            assert!(read(&cache, number).await.unwrap().is_hit, "{number}");
         }
     }
 
@@ -352,48 +200,10 @@ mod tests {
         let cache = ReadCache::new(20 * ENTRY, 2 * ENTRY);
         let mut held = Vec::new();
         for number in 0..100 {
-            held.extend(read(&cache, number, true).await);
+            held.extend(read(&cache, number).await);
         }
         assert_eq!(held.len() as u64, 30 * ENTRY / key(0).weight());
         held.clear();
-        assert!(read(&cache, 100, true).await.is_some());
-    }
-
-    #[tokio::test]
-    async fn only_encrypted_entries_survive_a_restart() {
-        let folder = tempfile::tempdir().unwrap();
-        let open = || ReadCache::new(20 * ENTRY, ENTRY).with_disk(folder.path(), 128 << 20);
-        let cache = open().await.unwrap();
-        read(&cache, 1, true).await.unwrap();
-        read(&cache, 2, false).await.unwrap();
-        close(cache).await;
-        let cache = open().await.unwrap();
-        let encrypted = read(&cache, 1, true).await.unwrap();
-        assert!(encrypted.is_hit && encrypted.bytes == vec![1; ENTRY as usize]);
-        assert!(!read(&cache, 2, true).await.unwrap().is_hit);
-    }
-
-    #[tokio::test]
-    async fn the_disk_tier_is_allocated_in_advance_and_keeps_the_reserve() {
-        use std::os::unix::fs::MetadataExt;
-        let folder = tempfile::tempdir().unwrap();
-        let allocated = || -> u64 {
-            let files = fs::read_dir(folder.path()).unwrap();
-            files
-                .map(|file| file.unwrap().metadata().unwrap().blocks() * 512)
-                .sum()
-        };
-        let reserve = Reserve::default();
-        let open = || {
-            ReadCache::new(1 << 20, 1 << 10)
-                .with_reserve(reserve.clone())
-                .with_disk(folder.path(), 64 << 20)
-        };
-        drop(open().await.unwrap());
-        assert!(allocated() >= 64 << 20);
-
-        reserve.set(Some(u64::MAX));
-        assert_eq!(open().await.unwrap_err().kind(), io::ErrorKind::StorageFull);
-        assert!(allocated() < 1 << 20);
+        assert!(read(&cache, 100).await.is_some());
     }
 }

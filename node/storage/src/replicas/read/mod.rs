@@ -1,7 +1,8 @@
 //! Reads and verifies stored blobs.
 //!
-//! `pieces` describes the range to read. `reader` streams it from the `cache`, a replica or the `shards`, and fails
-//! over between them. `verify` and `checked` check a whole replica, for scrubbing and repair.
+//! `pieces` describes the range to read. `reader` streams it from the `cache`, a store of `chunks`, a replica or the
+//! `shards`, and fails over between them.
+//! `verify` and `checked` check a whole replica, for scrubbing and repair.
 
 pub(super) mod cache;
 mod cache_files;

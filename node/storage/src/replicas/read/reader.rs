@@ -12,6 +12,9 @@
 //! - Shards: the stored bytes are assembled from the shards of one *coding*, a Reed-Solomon code with given numbers of
 //!   data and parity shards (`coded`).
 //! - Cache: the plaintext is in memory, and no backend is read (`cached`).
+//! - Chunks: the stored bytes come from the chunk store, up to the first chunk that is missing or damaged
+//!   (`chunk_source`). The stream never returns to this state, so a piece takes no more gets than without a cache. The
+//!   chunks of the other sources are offered to the store once they are verified (`chunk_recorder`).
 //!
 //! # Invariant
 //! The stream returns only verified bytes, in order, and returns `None` only after the whole range. Every byte is
@@ -30,6 +33,9 @@
 mod batch;
 mod cached;
 mod candidates;
+mod chunk_access;
+mod chunk_recorder;
+mod chunk_source;
 mod coded;
 mod counters;
 mod error;
@@ -46,7 +52,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use node_backend::{BackendKey, ReadBody, Taken};
 use node_common::CipherTime;
-use node_crypto::frame::Decoder;
+use node_crypto::frame::{DecodeError, Decoder};
+use parking_lot::RwLock;
 use raft_types::address::{AttemptAddress, PhysicalKey};
 use raft_types::ids::{BlobId, ClusterId, Incarnation, IncarnationCounter};
 use raft_types::records::{Replica, ReplicaState};
@@ -54,14 +61,18 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use self::candidates::SourceCandidates;
+pub(crate) use self::chunk_access::{CachedPrefix, ChunkAccess};
+use self::chunk_recorder::ChunkRecorder;
+use self::chunk_source::ChunkSource;
 use self::coded::CodedSource;
-use self::counters::{count_open_failure, count_opened};
+use self::counters::{count_miss, count_open_failure, count_opened};
 pub(crate) use self::error::{ReadError, ReplicaError};
 use self::failures::RetryAllowance;
 pub(crate) use self::ranges::ClaimSignal;
 use self::recording::Recording;
 use self::stepwise::StepwiseState;
 use super::cache::ReadCache;
+use super::chunks::ChunkStore;
 use super::hedge::HedgeBudget;
 use super::pieces::{OpenError, PieceOpener, PieceRead};
 use crate::replicas::attached::{AttachedBackend, Backends};
@@ -90,7 +101,8 @@ pub struct BlobReader {
     incarnations: Vec<Incarnation>,
     pub(crate) backends: Arc<Backends>,
     suspicions: mpsc::Sender<SuspectReport>,
-    cache: Option<ReadCache>,
+    cache: RwLock<Option<Arc<ReadCache>>>,
+    chunks: Option<Arc<dyn ChunkStore>>,
     /// `None` if reads are not hedged.
     pub(super) hedges: Option<HedgeBudget>,
 }
@@ -107,6 +119,8 @@ pub struct PieceStream {
     retries: RetryAllowance,
     stepwise: StepwiseState,
     recording: Recording,
+    /// Set while verified chunks are offered to the chunk store.
+    recorder: Option<Box<ChunkRecorder>>,
     /// Set if the piece is a parallel range or a read-ahead block.
     claim: Option<ClaimSignal>,
     /// How long the read has waited for the bodies of whole replicas.
@@ -125,6 +139,7 @@ enum OpenSource {
     Shards(Box<CodedSource>),
     /// The rest of the plaintext.
     Cache(Bytes),
+    Chunks(Box<ChunkSource>),
 }
 
 impl OpenSource {
@@ -185,17 +200,28 @@ impl BlobReader {
                 incarnations,
                 backends,
                 suspicions,
-                cache: None,
+                cache: RwLock::new(None),
+                chunks: None,
                 hedges: None,
             },
             receiver,
         )
     }
 
-    /// Serves clients' reads from `cache`, if there is one.
+    /// Serves clients' short reads from `cache`, if there is one.
     #[must_use]
     pub fn with_cache(self, cache: Option<ReadCache>) -> Self {
-        Self { cache, ..self }
+        self.set_cache(cache);
+        self
+    }
+
+    /// Serves clients' reads of encrypted blobs at providers from `chunks`, and fills it.
+    #[must_use]
+    pub fn with_chunks(self, chunks: Arc<dyn ChunkStore>) -> Self {
+        Self {
+            chunks: Some(chunks),
+            ..self
+        }
     }
 
     /// Sets whether a slow read is also sent to a second replica.
@@ -217,10 +243,20 @@ impl BlobReader {
         piece: PieceRead,
         opener: PieceOpener<'_>,
     ) -> Result<PieceStream, OpenError> {
+        let stream = self.open_uncounted(piece, opener)?;
+        count_opened(&stream.piece);
+        Ok(stream)
+    }
+
+    /// Like [`open`](Self::open), for a stream that is not a read of its own in the metrics.
+    fn open_uncounted(
+        self: &Arc<Self>,
+        piece: PieceRead,
+        opener: PieceOpener<'_>,
+    ) -> Result<PieceStream, OpenError> {
         let decoder = opener
             .decoder(&piece)
             .inspect_err(|error| count_open_failure(&piece, error))?;
-        count_opened(&piece);
         let mut files = piece.replicas.clone();
         self.backends
             .read_order(&mut files, piece.range.end - piece.range.start);
@@ -230,6 +266,7 @@ impl BlobReader {
             reader: Arc::clone(self),
             cipher_time: CipherTime::decrypting(piece.content.frame.sealing.is_some()),
             recording: Recording::new(decoder.map().stored().start),
+            recorder: None,
             piece,
             decoder,
             source: OpenSource::Closed,
@@ -303,6 +340,13 @@ impl PieceStream {
                 Some(cached.split_to(cached.len().min(CACHED_PIECE))).filter(|bytes| !bytes.is_empty())
             );
         }
+        if matches!(self.source, OpenSource::Chunks(_)) {
+            let next = Box::pin(self.next_from_chunks()).await;
+            if next.is_some() || self.decoder.is_complete() {
+                return Ok(next);
+            }
+            self.leave_chunks();
+        }
         loop {
             // Read from shards if they are open, or better than the best whole replica.
             if self.reads_shards() {
@@ -347,6 +391,12 @@ impl PieceStream {
         if matches!(self.source, OpenSource::Cache(_)) {
             return self;
         }
+        if matches!(self.source, OpenSource::Chunks(_)) {
+            if Box::pin(self.has_next_chunk()).await {
+                return self;
+            }
+            self.leave_chunks();
+        }
         if self.reads_shards() {
             Box::pin(self.prefetch_shards()).await;
         } else {
@@ -383,17 +433,42 @@ impl PieceStream {
     fn resume_range(&mut self) -> Option<Range<u64>> {
         let range = self.decoder.resume()?;
         self.recording.truncate_at(range.start);
+        if let Some(recorder) = &mut self.recorder {
+            recorder.restart(&self.decoder);
+        }
         Some(range)
+    }
+
+    /// Frees the chunk store's buffers after a miss. The replicas provide the rest of the piece.
+    fn leave_chunks(&mut self) {
+        self.source = OpenSource::Closed;
+        count_miss();
+    }
+
+    /// Notes the bytes that a replica or the shards have sent, before they are decoded.
+    fn record(&mut self, received: &Bytes) {
+        self.recording.append(received);
+        if let Some(recorder) = &mut self.recorder {
+            recorder.append(received.clone());
+        }
+    }
+
+    /// Passes recorded bytes to the decoder, and offers the chunks that it has verified to the chunk store.
+    fn decode(&mut self, received: &mut Bytes) -> Result<Option<Bytes>, DecodeError> {
+        let decoded = self.cipher_time.measure(|| self.decoder.push(received));
+        if let Some(recorder) = &mut self.recorder
+            && recorder.offer_verified(&self.decoder).is_none()
+        {
+            self.recorder = None;
+        }
+        decoded
     }
 
     /// Decodes until plaintext is available, the range is complete, or the source fails.
     async fn decode_next(&mut self, source: &mut ReplicaSource) -> Result<Option<Bytes>, ReplicaError> {
         loop {
             // Return a chunk if the received bytes complete one.
-            if let Some(bytes) = self
-                .cipher_time
-                .measure(|| self.decoder.push(&mut source.buffered))?
-            {
+            if let Some(bytes) = self.decode(&mut source.buffered)? {
                 return Ok(Some(bytes));
             }
 
@@ -420,7 +495,7 @@ impl PieceStream {
                     return Ok(None);
                 }
             }
-            self.recording.append(&source.buffered);
+            self.record(&source.buffered);
         }
     }
 }

@@ -4,6 +4,8 @@
 //! break. The check compares a lower bound of the cost with an upper bound of what is left, so it holds whichever replicas
 //! or shards serve the read. As for a single get, gets in flight count in full, and the next month does not count. The
 //! check reserves nothing, so other requests can still break the download.
+//!
+//! A download that is cached in part is checked as if nothing were cached. Only one that is cached whole is free.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,6 +19,7 @@ use raft_types::records::{Coding, Counts, Replica, Resource};
 use super::reading::Reading;
 use super::slow_start::STEPS;
 use crate::metadata::RequestView;
+use crate::objects::errors::read_over_budget;
 use crate::replicas::{Backends, PieceRead, shard_layout};
 
 /// An object has at most this many parts.
@@ -25,21 +28,46 @@ const MAX_PARTS: u64 = 10_000;
 /// A body that is stored as several blobs has fewer of them than MiB.
 const BYTES_PER_BLOB: u64 = 1 << 20;
 
+/// Backends whose budgets do not cover a cost.
+struct Shortfall {
+    group: BTreeSet<BackendId>,
+    needed: Counts,
+}
+
 impl Reading {
-    /// Whether the read is a client's, and may take several gets. The meter itself refuses a single get in time.
+    /// Whether the read is a client's, and may send a get after its first byte. The meter itself refuses the first get in
+    /// time.
     pub(super) fn needs_budget_check(&self) -> bool {
         let pieces = &self.unopened.pieces;
         let has_several_gets = pieces.len() > 1 || pieces.iter().any(|piece| piece.decoding_width() > 1);
-        self.source.is_for_client() && (self.slow_start.is_some() || (has_several_gets && !self.uses_cache))
+        self.source.is_for_client()
+            && (self.slow_start.is_some() || has_several_gets || self.may_find_chunks())
     }
 
-    /// Whether the unopened bytes cost more than the budgets of their backends have left.
-    pub(super) async fn exceeds_budgets(&mut self, view: &RequestView) -> Result<bool, Error> {
+    /// Refuses the read if the budgets cannot pay for it, unless it is cached.
+    pub(super) async fn check_budgets(&mut self, view: &RequestView) -> Result<(), Error> {
+        let Some(shortfall) = self.find_shortfall(view).await? else {
+            return Ok(());
+        };
+        if self.is_fully_cached(view).await? {
+            // The memory tier has the pieces uncut.
+            self.slow_start = None;
+            return Ok(());
+        }
+        // This lets status name the budgets.
+        for id in shortfall.group {
+            self.source.reader.backends.affords(id, shortfall.needed);
+        }
+        Err(read_over_budget())
+    }
+
+    /// The backends that have less left than the unopened bytes cost, if there are any.
+    async fn find_shortfall(&mut self, view: &RequestView) -> Result<Option<Shortfall>, Error> {
         let reader = Arc::clone(&self.source.reader);
         let extra_gets = if self.slow_start.is_some() { STEPS } else { 0 };
         let mut estimate = CostEstimate::new(&reader.backends, extra_gets);
-        if !self.unopened.pieces.iter().all(|piece| estimate.try_add(piece)) {
-            return Ok(true);
+        if let Some(shortfall) = self.unopened.pieces.iter().find_map(|piece| estimate.add(piece)) {
+            return Ok(Some(shortfall));
         }
 
         // Page through the other blobs, unless every budget covers the read wherever they are stored.
@@ -47,14 +75,14 @@ impl Reading {
         if !rest.is_empty() && could_exceed_a_budget(&reader.backends, self.unopened.length()) {
             while !rest.is_empty() {
                 let (pieces, end) = self.source.look_up(view, rest.clone()).await?;
-                if !pieces.iter().all(|piece| estimate.try_add(piece)) {
-                    return Ok(true);
+                if let Some(shortfall) = pieces.iter().find_map(|piece| estimate.add(piece)) {
+                    return Ok(Some(shortfall));
                 }
                 rest.start = end;
                 tokio::task::coop::consume_budget().await;
             }
         }
-        Ok(estimate.exceeds_budgets())
+        Ok(estimate.shortfall())
     }
 }
 
@@ -101,8 +129,8 @@ impl<'a> CostEstimate<'a> {
         }
     }
 
-    /// Adds the cost of a piece. Returns `false` if the budgets cannot pay for even this piece alone.
-    fn try_add(&mut self, piece: &PieceRead) -> bool {
+    /// Adds the cost of a piece. Returns a shortfall if the budgets cannot pay for even this piece alone.
+    fn add(&mut self, piece: &PieceRead) -> Option<Shortfall> {
         let piece = &self.without_unreachable(piece);
         let holders = BTreeSet::from_iter(piece.replicas.iter().map(|replica| replica.backend));
         for &id in &holders {
@@ -113,13 +141,15 @@ impl<'a> CostEstimate<'a> {
         }
         let budgeted = holders.iter().filter_map(|id| self.left_of(*id)).count();
         if piece.range.is_empty() || budgeted == 0 {
-            return true;
+            return None;
         }
         let mut needed = cost(Operation::Get, piece.least_stored_bytes());
         needed.get += std::mem::take(&mut self.extra_gets);
         if !self.has_source(piece, needed) {
-            self.note_refusal(&holders, needed);
-            return false;
+            return Some(Shortfall {
+                group: holders,
+                needed,
+            });
         }
         // A piece that a backend without a budget may serve counts as free.
         if budgeted == holders.len() {
@@ -129,7 +159,7 @@ impl<'a> CostEstimate<'a> {
             let sum = self.needed.entry(holders).or_default();
             *sum = *sum + needed;
         }
-        true
+        None
     }
 
     /// A backend that is down cannot pay. If all are down, the read tries them nevertheless.
@@ -180,19 +210,19 @@ impl<'a> CostEstimate<'a> {
         payers.count() >= shards.count().min(full_shards as usize + 1)
     }
 
-    /// Whether some backends together have less left than the pieces cost that are stored only on them.
-    fn exceeds_budgets(&self) -> bool {
+    /// Finds backends that together have less left than the pieces cost that are stored only on them.
+    fn shortfall(&self) -> Option<Shortfall> {
         let all = BTreeSet::from_iter(self.needed.keys().flatten().copied());
-        self.needed.keys().chain([&all]).any(|group| {
+        self.needed.keys().chain([&all]).find_map(|group| {
             let within = self.needed.iter().filter(|(holders, _)| holders.is_subset(group));
             let needed = within.fold(Counts::default(), |sum, (_, needed)| sum + *needed);
             let lefts = group.iter().filter_map(|id| self.left_of(*id));
             let is_short = !covers(lefts.fold(Counts::default(), |sum, left| sum + left), needed)
                 || !self.fits_whole_pieces(group);
-            if is_short {
-                self.note_refusal(group, needed);
-            }
-            is_short
+            is_short.then(|| Shortfall {
+                group: group.clone(),
+                needed,
+            })
         })
     }
 
@@ -209,12 +239,5 @@ impl<'a> CostEstimate<'a> {
                 let payable = lefts.map(|left| left.egress / size.max(1));
                 at_least_as_large <= payable.fold(0, u64::saturating_add)
             })
-    }
-
-    /// Lets status name the budgets that do not cover `needed`.
-    fn note_refusal(&self, group: &BTreeSet<BackendId>, needed: Counts) {
-        for id in group {
-            self.backends.affords(*id, needed);
-        }
     }
 }

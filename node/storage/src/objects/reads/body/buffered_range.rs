@@ -15,8 +15,8 @@ use std::time::Duration;
 use api_s3::port::Error;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use node_backend::meter::charged_as_caller;
-use node_backend::{BodyMemory, Taken};
+use node_backend::meter::{charged_as_caller, cost};
+use node_backend::{BodyMemory, Operation, Taken};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -115,6 +115,9 @@ impl BufferedRange {
         if stream.is_some() {
             // The client sets the pace for the rest, as it does without ranges.
             self.debit.refund_bytes(rest.length());
+        }
+        if stream.as_ref().is_some_and(PieceStream::was_served_from_chunks) {
+            self.debit.refund(cost(Operation::Get, 0));
         }
         chunks.debit = Some(self.debit);
         let remainder = match stream {

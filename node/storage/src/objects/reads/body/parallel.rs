@@ -5,7 +5,7 @@
 //!   compares how long it waits for the provider and for the client. A `slow_start` makes its own cuts instead.
 //! - Slow client: the probe is over, and the client has set the pace so far. The rest of each blob is one get.
 //! - Parallel: the client was faster. Each range that starts within four ranges of it is read into memory.
-//! - Off: the read is short, is not a client's, starts on a disk or uses the cache. Or a budget has refused a
+//! - Off: the read is short, is not a client's, starts on a disk or uses the memory tier. Or a budget has refused a
 //!   range while none was started, or a range has failed or has given up its memory.
 //!
 //! # Invariant
@@ -56,7 +56,7 @@ pub(super) struct ParallelRanges {
     phase: Phase,
     /// Bytes in a range: a multiple of the chunk size.
     range: u64,
-    /// Bytes in the whole read.
+    /// Bytes in the whole read, except those of cached prefixes.
     length: u64,
     delivered: u64,
     waits: Waits,
@@ -149,6 +149,12 @@ impl Reading {
         let Some(chunk) = self.next_chunk().await? else {
             return Ok(None);
         };
+        if self.current.cached.is_some() {
+            // A hit says nothing about the provider's speed, and the next miss must find no range started.
+            self.parallel.length -= chunk.len() as u64;
+            self.parallel.forget_waits();
+            return Ok(Some(chunk));
+        }
         self.parallel.note_delivery(chunk.len(), requested);
         self.avoid_bad_replicas();
         while self.is_window_open() {

@@ -4,7 +4,8 @@
 //! 1. Unopened: no get has been sent. The piece can still be split (`unopened`).
 //! 2. Started: a task has sent its get before its turn. The task either reads a *parallel range* into memory
 //!    (`parallel`), or only waits for the response, which is a *prefetch* (`prefetch`). A piece may skip this state.
-//! 3. Current: its turn has come, and `next_chunk` returns its chunks.
+//! 3. Current: its turn has come, and `next_chunk` returns its chunks. An unopened piece is first read from the chunk
+//!    store, and becomes unopened again at the first miss (`cached`).
 //!
 //! # Invariant
 //! The bytes that have not been returned are those of `current`, `started` and `unopened`, in that order. Each byte is
@@ -39,7 +40,7 @@ use crate::keys::KeySet;
 use crate::metadata::RequestView;
 use crate::objects::errors::{read_failed, state_fault};
 use crate::objects::reads::source::ContentSource;
-use crate::replicas::{PieceRead, PieceStream, ReadError};
+use crate::replicas::{CachedPrefix, ChunkAccess, PieceRead, PieceStream, ReadError};
 
 /// The most pieces that are started before their turn. Sixteen 8 MiB parts hide 130 ms at 1 GB/s.
 pub(super) const MAX_STARTED: usize = 16;
@@ -61,7 +62,12 @@ pub(super) struct Reading {
     /// Set until an open-ended read has opened its last short get.
     pub(super) slow_start: Option<SlowStart>,
 
+    /// Whether the read uses the memory tier of the cache.
     pub(super) uses_cache: bool,
+    /// Set if the read uses the chunk store.
+    pub(super) chunks: Option<ChunkAccess>,
+    /// Whether the chunk store lacks the start of the first unopened piece.
+    pub(super) has_missed: bool,
     /// Whether each get from a disk fetches one chunk, and nothing is prefetched.
     pub(super) is_stepwise: bool,
     /// Whether the read has reserved only its floor.
@@ -70,13 +76,15 @@ pub(super) struct Reading {
     has_begun: bool,
 }
 
-/// The piece whose turn it is. Both fields are empty between two pieces.
+/// The piece whose turn it is. All fields are empty between two pieces.
 #[derive(Default)]
 pub(super) struct CurrentPiece {
     /// The chunks that a parallel range has read before its turn.
     pub(super) buffered: BufferedChunks,
     /// Continues after those chunks.
     pub(super) stream: Option<PieceStream>,
+    /// Set instead of the others while the chunk store serves the piece. No piece is started meanwhile.
+    pub(super) cached: Option<CachedPrefix>,
 }
 
 /// A piece whose get was sent before its turn.
@@ -100,6 +108,8 @@ impl Reading {
         Self {
             keys: source.keys.current(),
             uses_cache: source.may_cache && source.reader.caches(range.end - range.start),
+            chunks: source.may_cache.then(|| source.reader.chunk_access()).flatten(),
+            has_missed: false,
             source,
             current: CurrentPiece::default(),
             started: VecDeque::new(),
@@ -129,6 +139,15 @@ impl Reading {
             // First the chunks that the current piece already has in memory.
             if let Some(chunk) = self.current.buffered.pop() {
                 return Ok(Some(chunk));
+            }
+
+            // Or the chunk store, up to the first miss.
+            if let Some(cached) = &mut self.current.cached {
+                if let Some(bytes) = Box::pin(cached.next()).await {
+                    self.has_begun = true;
+                    return Ok(Some(bytes));
+                }
+                self.close_cached_prefix();
             }
 
             // Then its stream. An error means that every known replica has failed.
@@ -162,9 +181,13 @@ impl Reading {
 
     /// Makes the first unopened piece the current one. Returns `false` at the end of the read.
     async fn open_next(&mut self) -> Result<bool, Error> {
+        self.refill().await?;
+        if self.chunks.is_some() && Box::pin(self.open_cached_prefix()).await? {
+            return Ok(true);
+        }
+
         // Its get has not been sent, so the client waits for a round trip.
         self.prefetch_window.note_turn(true);
-        self.refill().await?;
         if self.slow_start.is_some() {
             self.cut_for_slow_start().await;
         } else {
@@ -185,22 +208,32 @@ impl Reading {
         &mut self,
         piece: PieceRead,
     ) -> BoxFuture<'static, Result<PieceStream, ReadError>> {
-        if !self.keys.knows(&piece.content) {
-            self.keys = self.source.keys.set_for_reading(&piece.content);
-        }
         let reader = Arc::clone(&self.source.reader);
-        let keys = Arc::clone(self.keys.of(piece.content.bucket));
+        let keys = self.keys_for(&piece);
         let uses_cache = self.uses_cache;
+        let chunks = self.chunks.clone();
+        let has_missed = std::mem::take(&mut self.has_missed);
         let share = self.has_floor.then(|| self.source.budget.share.clone());
         async move {
+            let opener = keys.of(piece.content.bucket).opener();
             let stream = if uses_cache {
-                reader.open_cached(piece, keys.opener()).await?
+                reader.open_cached(piece, opener, chunks).await?
+            } else if has_missed {
+                reader.open(piece, opener)?.after_chunk_miss(chunks)
             } else {
-                reader.open(piece, keys.opener())?
+                reader.open(piece, opener)?.through_chunks(chunks)
             };
             Ok(stream.reserving_from(share))
         }
         .boxed()
+    }
+
+    /// A set with the key of the piece, if this node has it.
+    pub(super) fn keys_for(&mut self, piece: &PieceRead) -> Arc<KeySet> {
+        if !self.keys.knows(&piece.content) {
+            self.keys = self.source.keys.set_for_reading(&piece.content);
+        }
+        Arc::clone(&self.keys)
     }
 
     /// Looks up the next batch of blobs if no unopened piece is left.

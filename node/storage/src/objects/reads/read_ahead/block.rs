@@ -8,7 +8,7 @@
 //!   when a request waits for memory.
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -69,6 +69,7 @@ struct BlockFetch {
     keys: Arc<BucketKeys>,
     piece: PieceRead,
     claim: ClaimSignal,
+    debit: Weak<ExtraDebit>,
     /// Without it, the blob could be collected during the fetch, and its replica reported as missing.
     _guard: Arc<ReadGuard>,
     _buffers: Taken,
@@ -115,6 +116,7 @@ impl Block {
             keys: Arc::clone(&source.keys),
             piece: planned.piece,
             claim,
+            debit: Arc::downgrade(&block.debit),
             _guard: Arc::clone(&source.guard),
             _buffers: memory.get_buffers,
         };
@@ -186,10 +188,12 @@ impl BlockFetch {
     async fn run(self, received: &watch::Sender<ReceivedChunks>) -> Option<()> {
         let keys = self.keys.set_for_reading(&self.piece.content);
         let opener = keys.of(self.piece.content.bucket).opener();
+        let chunks = self.reader.chunk_access();
         let opened = if self.reader.caches(block_length(&self.reader)) {
-            self.reader.open_cached(self.piece.clone(), opener).await
+            self.reader.open_cached(self.piece.clone(), opener, chunks).await
         } else {
-            self.reader.open(self.piece.clone(), opener)
+            let opened = self.reader.open(self.piece.clone(), opener);
+            opened.map(|stream| stream.through_chunks(chunks))
         };
         let mut stream = opened.ok()?.hedging_after(self.claim.clone());
         while let Some(mut chunk) = stream.next().await.ok()? {
@@ -201,6 +205,11 @@ impl BlockFetch {
                 received.length += chunk.len() as u64;
                 received.chunks.push(chunk);
             });
+        }
+        if stream.was_served_from_chunks()
+            && let Some(debit) = self.debit.upgrade()
+        {
+            debit.refund(cost(Operation::Get, self.piece.length()));
         }
         Some(())
     }

@@ -76,10 +76,7 @@ struct PlannedBlock {
 pub(super) fn admit(source: &ContentSource, pieces: &VecDeque<PieceRead>, range: &Range<u64>) -> bool {
     let reader = &source.reader;
     let length = range.end - range.start;
-    // Blocks that are too long for the cache would keep their ranges out of it.
-    let bypasses_cache = || reader.caches(length) && !reader.caches(block_length(reader));
-    let qualifies =
-        source.is_for_client() && length < source.size && length <= block_length(reader) && !bypasses_cache();
+    let qualifies = source.is_for_client() && length < source.size && length <= block_length(reader);
     if !qualifies {
         return false;
     }

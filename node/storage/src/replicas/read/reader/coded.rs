@@ -50,10 +50,7 @@ impl PieceStream {
         };
         loop {
             // Return a chunk if the received bytes complete one.
-            match self
-                .cipher_time
-                .measure(|| self.decoder.push(&mut source.buffered))
-            {
+            match self.decode(&mut source.buffered) {
                 Ok(Some(bytes)) => {
                     self.source = OpenSource::Shards(source);
                     raft::failpoint::reach(&["cp_p10"]).await;
@@ -77,7 +74,7 @@ impl PieceStream {
                 self.decoder.finish()?;
                 return Ok(None);
             };
-            self.recording.append(&bytes);
+            self.record(&bytes);
             source.buffered = bytes;
         }
     }

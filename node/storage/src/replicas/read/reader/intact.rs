@@ -33,7 +33,7 @@ impl PieceStream {
 
     /// Like [`next`](Self::next), but returns the verified bytes as they are stored. The two cannot be mixed.
     pub(crate) async fn next_stored(&mut self) -> Result<Option<Bytes>, ReadError> {
-        self.recording.enable(0);
+        self.recording.enable();
         loop {
             let is_complete = self.next().await?.is_none();
             let end = if is_complete {

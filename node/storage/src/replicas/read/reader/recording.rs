@@ -1,4 +1,4 @@
-//! Keeps the stored bytes of a read, for the read cache and for repair.
+//! Keeps the stored bytes of a read, for repair.
 
 use bytes::Bytes;
 
@@ -18,8 +18,8 @@ impl Recording {
     }
 
     /// Does nothing if the recording is already enabled.
-    pub(super) fn enable(&mut self, capacity: usize) {
-        self.bytes.get_or_insert_with(|| Vec::with_capacity(capacity));
+    pub(super) fn enable(&mut self) {
+        self.bytes.get_or_insert_default();
     }
 
     pub(super) fn append(&mut self, received: &[u8]) {
@@ -44,9 +44,5 @@ impl Recording {
         }
         self.start = end;
         Some(bytes.drain(..length).collect())
-    }
-
-    pub(super) fn into_bytes(self) -> Option<Vec<u8>> {
-        self.bytes
     }
 }
