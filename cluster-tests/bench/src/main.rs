@@ -179,6 +179,8 @@ fn keep_logs(plan: &Plan, out: &std::path::Path) {
         ("savings", ""),
         ("distant/init", "distant-"),
         ("distant-copies/init", "distant-copies-"),
+        ("distant-cache/init", "distant-cache-"),
+        ("distant-uncached/init", "distant-uncached-"),
     ] {
         let nodes = std::fs::read_dir(plan.disk.join(folder)).into_iter().flatten();
         for node in nodes.flatten() {

@@ -339,7 +339,7 @@ fn ask(address: SocketAddr, path: &str) -> Option<BufReader<std::net::TcpStream>
 }
 
 /// SIGTERM by process id, then waits for the end.
-fn terminate(Process(child): &mut Process, name: &'static str) -> Result<(), ServerError> {
+pub(crate) fn terminate(Process(child): &mut Process, name: &'static str) -> Result<(), ServerError> {
     signal(child.id(), "TERM").map_err(io(format!("stop {name}")))?;
     let exited = wait::blocking(STOP_LIMIT, POLL, || child.try_wait().transpose());
     let status = exited.ok_or(ServerError::NotStopped { name })?;

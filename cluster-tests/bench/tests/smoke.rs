@@ -34,6 +34,7 @@ fn distant_gives_every_row() {
     assert!(bench.status().unwrap().success());
     let report = std::fs::read_to_string(build.join("bench-smoke-distant/report.txt")).unwrap();
     assert_eq!(report.matches("| two providers |").count(), 18, "{report}");
+    assert_eq!(report.matches("| cache on |").count(), 6 + 2 + 7 + 1, "{report}");
     for job in [
         "| Repair |",
         "| Off-site copy |",

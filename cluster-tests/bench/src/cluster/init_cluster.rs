@@ -136,6 +136,20 @@ impl InitCluster {
         Ok(self.nodes[number].wait_until_ready()?)
     }
 
+    /// Stops all nodes cleanly, and only then starts them again. Waits until they are ready.
+    pub(super) fn restart_all(&mut self, binary: &Path) -> Result<(), SuiteError> {
+        for node in self.nodes.drain(..) {
+            node.stop()?;
+        }
+        for machine in &self.machines {
+            self.nodes.push(machine.serve(Command::new(binary))?);
+        }
+        for node in &mut self.nodes {
+            node.wait_until_ready()?;
+        }
+        Ok(())
+    }
+
     /// Kills the nodes and deletes their directories.
     pub(super) fn remove(self) -> std::io::Result<()> {
         drop(self.nodes);

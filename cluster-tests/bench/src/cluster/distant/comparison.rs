@@ -3,29 +3,20 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use cluster_tests_kit::process::Process;
 use serde_json::json;
 
 use super::client::{Client, concurrently};
 use super::deployment::Deployment;
+use super::mebibytes;
 use super::providers::{ProviderHost, Providers};
+use super::rclone::Rclone;
 use super::relay::Conditions;
 use super::traffic::Traffic;
-use super::{mebibytes, rclone};
 use crate::report::{Figure, Goal, Report, Table};
 use crate::suite::{Plan, SuiteError};
 
 /// Traffic has ended once the providers have seen none for this many round trips.
-const QUIET_ROUND_TRIPS: u32 = 6;
-const COLUMNS: [&str; 7] = [
-    "Row",
-    "Side",
-    "Time",
-    "Of direct",
-    "Billed requests",
-    "MiB sent",
-    "MiB fetched",
-];
+pub(super) const QUIET_ROUND_TRIPS: u32 = 6;
 
 /// A way to reach the providers, with a link of its own.
 struct Side {
@@ -47,10 +38,39 @@ pub(super) enum Method {
 
 /// A side's result in one row.
 #[derive(serde::Serialize)]
-struct Measurement {
-    side: &'static str,
-    milliseconds: f64,
-    traffic: Traffic,
+pub(super) struct Measurement {
+    pub(super) side: &'static str,
+    pub(super) milliseconds: f64,
+    pub(super) traffic: Traffic,
+}
+
+impl Measurement {
+    /// Its line in a table with these [`columns`].
+    pub(super) fn cells(&self, title: &str, reference: &Self) -> Vec<String> {
+        vec![
+            title.to_owned(),
+            self.side.to_owned(),
+            format!("{:.1} ms", self.milliseconds),
+            format!("{:.2}", self.milliseconds / reference.milliseconds),
+            self.traffic.requests_text(),
+            mebibytes(self.traffic.bytes_sent),
+            mebibytes(self.traffic.bytes_fetched),
+        ]
+    }
+}
+
+/// The titles of a table of measurements. `ratio` is that of the time relative to the reference side.
+pub(super) fn columns(ratio: &str) -> Vec<String> {
+    let titles = [
+        "Row",
+        "Side",
+        "Time",
+        ratio,
+        "Billed requests",
+        "MiB sent",
+        "MiB fetched",
+    ];
+    titles.map(str::to_owned).to_vec()
 }
 
 pub(super) struct Comparison<'a> {
@@ -58,7 +78,7 @@ pub(super) struct Comparison<'a> {
     sides: [Side; 4],
     conditions: Conditions,
     deployment: Deployment<'a>,
-    _rclone: Process,
+    _rclone: Rclone,
     report: &'a mut Report,
     /// The index of this comparison's table in the report.
     table: usize,
@@ -75,7 +95,7 @@ impl<'a> Comparison<'a> {
         let pair = host.create(&["first", "second"], conditions)?;
         let offsite = host.create(&["offsite"], conditions)?;
         let crypt = host.create(&["crypt"], conditions)?;
-        let (rclone, rclone_client) = rclone::start(plan, &crypt.all[0])?;
+        let (rclone, rclone_client) = Rclone::start(plan, &crypt.all[0])?;
         let deployment = Deployment::start(plan, "distant", &pair, &offsite)?;
         let side = |title, client, providers| Side {
             title,
@@ -90,7 +110,7 @@ impl<'a> Comparison<'a> {
             side("disks and off-site", deployment.on_disks()?, offsite),
         ];
         report.tables.push(Table {
-            rows: vec![COLUMNS.map(str::to_owned).to_vec()],
+            rows: vec![columns("Of direct")],
             detail: json!({ "conditions": conditions }),
         });
         let comparison = Self {
@@ -133,17 +153,10 @@ impl<'a> Comparison<'a> {
             traffic: after[number].clone().since(&before[number]),
         });
         let [direct, holdfast, ..] = &measurements;
-        for measurement in &measurements {
-            self.report.tables[self.table].rows.push(vec![
-                title.to_owned(),
-                measurement.side.to_owned(),
-                format!("{:.0} ms", measurement.milliseconds),
-                format!("{:.2}", measurement.milliseconds / direct.milliseconds),
-                measurement.traffic.requests_text(),
-                mebibytes(measurement.traffic.bytes_sent),
-                mebibytes(measurement.traffic.bytes_fetched),
-            ]);
-        }
+        let cells = measurements
+            .iter()
+            .map(|measurement| measurement.cells(title, direct));
+        self.report.tables[self.table].rows.extend(cells);
         self.report.add(Figure {
             name: title.to_owned(),
             value: holdfast.milliseconds / direct.milliseconds,

@@ -19,6 +19,8 @@ const ON_DISKS: &str = "on-disks";
 /// Replicas of each object, as `holdfast init` sets them.
 const FACTOR: u64 = 2;
 const WAIT_LIMIT: Duration = Duration::from_secs(300);
+const CACHE_LIMIT: Duration = Duration::from_secs(60);
+const CACHE_OFF: &str = "off";
 /// Each poll starts a process.
 const POLL: Duration = Duration::from_millis(250);
 
@@ -30,8 +32,20 @@ pub(super) struct Deployment<'a> {
 }
 
 impl<'a> Deployment<'a> {
-    /// Keeps the nodes' files in the subdirectory `name`. `offsite` has one provider.
+    /// Like [`start_with_cache`](Self::start_with_cache), but turns the read cache off, so that every read is cold.
     pub(super) fn start(
+        plan: &'a Plan,
+        name: &str,
+        providers: &Providers,
+        offsite: &Providers,
+    ) -> Result<Self, SuiteError> {
+        let deployment = Self::start_with_cache(plan, name, providers, offsite)?;
+        deployment.set_cache(CACHE_OFF)?;
+        Ok(deployment)
+    }
+
+    /// Keeps the nodes' files in the subdirectory `name`. `offsite` has one provider.
+    pub(super) fn start_with_cache(
         plan: &'a Plan,
         name: &str,
         providers: &Providers,
@@ -65,7 +79,45 @@ impl<'a> Deployment<'a> {
         deployment.wait_until(|listed| listed.usable() == backends.len())?;
         deployment.at_providers()?.create_bucket()?;
         deployment.on_disks()?.create_bucket()?;
+        deployment.wait_for_disk_tiers(true)?;
         Ok(deployment)
+    }
+
+    /// Sets `cache.size`, and waits until every node has applied it.
+    pub(super) fn set_cache(&self, size: &str) -> Result<(), SuiteError> {
+        self.admin(&["backends", "cache", size])?;
+        self.wait_for_disk_tiers(size != CACHE_OFF)
+    }
+
+    /// Restarts all nodes cleanly, and waits until they can use their backends and caches.
+    pub(super) fn restart(&mut self) -> Result<(), SuiteError> {
+        self.cluster.restart_all(self.binary)?;
+        self.wait_until(|listed| listed.rows().all(is_usable))?;
+        self.wait_for_disk_tiers(true)
+    }
+
+    /// Nodes open and close their disk tiers in the background.
+    fn wait_for_disk_tiers(&self, are_open: bool) -> Result<(), SuiteError> {
+        let is_ready = |node: &Value| {
+            let is_open = node["disk_bytes"].as_u64().is_some_and(|bytes| bytes > 0);
+            node["pending"] != true && is_open == are_open
+        };
+        let mut shown = Value::Null;
+        let outcome = wait::blocking(CACHE_LIMIT, POLL, || {
+            shown = self.admin(&["backends", "cache"]).ok()?;
+            let ready = shown["nodes"].as_array()?.iter().filter(|node| is_ready(node));
+            (ready.count() == self.cluster.nodes.len()).then_some(())
+        });
+        outcome.ok_or_else(|| SuiteError::Stuck(shown.to_string()))
+    }
+
+    /// A client of each node, with the leader's first.
+    pub(super) fn each_node_at_providers(&self) -> Result<Vec<Client>, SuiteError> {
+        let leader = self.cluster.leader()?.address;
+        let mut addresses: Vec<_> = self.cluster.nodes.iter().map(|node| node.address).collect();
+        addresses.sort_by_key(|address| *address != leader);
+        let client = |address| Client::new(address, self.cluster.signer.renewed(), AT_PROVIDERS);
+        Ok(addresses.into_iter().map(client).collect())
     }
 
     pub(super) fn at_providers(&self) -> Result<Client, SuiteError> {

@@ -2,8 +2,9 @@
 //!
 //! The providers are buckets of one MinIO behind a [`relay`]. The same [`requests`] go to a provider directly, to three
 //! nodes with two providers, to the same nodes with disks and an off-site copy, and to [`rclone`]. The rates of
-//! background [`copies`] follow.
+//! background [`copies`] follow. All these rows run with the read cache off, and the [`cache`] has rows of its own.
 
+mod cache;
 mod client;
 mod comparison;
 mod copies;
@@ -20,6 +21,7 @@ use clap::ValueEnum;
 
 use crate::report::Report;
 use crate::suite::{MIB, Plan, SuiteError};
+use cache::CacheRows;
 use comparison::Comparison;
 use copies::CopyRows;
 use providers::ProviderHost;
@@ -96,6 +98,14 @@ pub(crate) enum DistantRow {
     Offsite,
     /// The backlog of the off-site copy beside 50 writes a second.
     SteadyWrites,
+    /// Second GETs of 4 KiB, 2 MiB and 48 MiB through another node, and after a restart of all nodes.
+    CacheGets,
+    /// A second pass of random and of successive ranges, through another node.
+    CacheRanges,
+    /// Writes and first reads, with the cache on and off.
+    CacheCold,
+    /// The egress of skewed reads with a scan in the middle, against an ideal LRU cache.
+    CacheSkewed,
 }
 
 impl DistantRow {
@@ -105,6 +115,13 @@ impl DistantRow {
             Self::Repair | Self::Offsite | Self::Drain | Self::SteadyWrites
         )
     }
+
+    fn is_cache(self) -> bool {
+        matches!(
+            self,
+            Self::CacheGets | Self::CacheRanges | Self::CacheCold | Self::CacheSkewed
+        )
+    }
 }
 
 pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
@@ -112,17 +129,35 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
     let selected = DistantRow::value_variants()
         .iter()
         .filter(|row| plan.distant_rows.contains(row));
+    let (cache_rows, uncached_rows): (Vec<DistantRow>, Vec<DistantRow>) =
+        selected.partition(|row| row.is_cache());
+    measure_uncached(plan, &host, &uncached_rows, report)?;
+    if !cache_rows.is_empty() {
+        let mut cache = CacheRows::start(plan, &host)?;
+        for row in cache_rows {
+            cache.measure(row, report)?;
+        }
+    }
+    Ok(())
+}
+
+fn measure_uncached(
+    plan: &Plan,
+    host: &ProviderHost,
+    rows: &[DistantRow],
+    report: &mut Report,
+) -> Result<(), SuiteError> {
     let (copy_rows, request_rows): (Vec<DistantRow>, Vec<DistantRow>) =
-        selected.partition(|row| row.is_background_copy());
+        rows.iter().partition(|row| row.is_background_copy());
     let prepare_copies = || {
         let is_needed = !copy_rows.is_empty();
-        is_needed.then(|| CopyRows::prepare(plan, &host)).transpose()
+        is_needed.then(|| CopyRows::prepare(plan, host)).transpose()
     };
 
     let copies = if request_rows.is_empty() {
         prepare_copies()?
     } else {
-        let mut requests = RequestRows::new(Comparison::start(plan, &host, report)?);
+        let mut requests = RequestRows::new(Comparison::start(plan, host, report)?);
         for row in &request_rows {
             requests.measure(*row)?;
         }

@@ -43,7 +43,7 @@ impl<'a> RequestRows<'a> {
         }
     }
 
-    /// Measures a row, unless it is [`Row::Idle`] or concerns background copies.
+    /// Measures a row, unless it is [`Row::Idle`] or concerns background copies or the cache.
     pub(super) fn measure(&mut self, row: Row) -> Result<(), SuiteError> {
         match row {
             Row::Put4k => self.small_puts("PUT 4 KiB, median", Method::Median(SMALL_OBJECTS), Goal::None),
@@ -68,6 +68,7 @@ impl<'a> RequestRows<'a> {
             Row::RandomRanges => self.random_ranges(),
             Row::Abandoned => self.abandoned_gets(),
             Row::Idle | Row::Repair | Row::Offsite | Row::Drain | Row::SteadyWrites => Ok(()),
+            Row::CacheGets | Row::CacheRanges | Row::CacheCold | Row::CacheSkewed => Ok(()),
         }
     }
 

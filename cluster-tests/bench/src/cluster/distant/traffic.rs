@@ -23,6 +23,10 @@ impl Traffic {
         self.requests.get(kind).copied().unwrap_or(0)
     }
 
+    pub(super) fn total_requests(&self) -> u64 {
+        self.requests.values().sum()
+    }
+
     pub(super) fn plus(mut self, other: Self) -> Self {
         for (kind, count) in other.requests {
             *self.requests.entry(kind).or_default() += count;
