@@ -123,6 +123,13 @@ impl std::fmt::Debug for SitePairing {
     }
 }
 
+/// Omits the URLs.
+impl std::fmt::Debug for SetAlertsRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SetAlertsRequest").finish_non_exhaustive()
+    }
+}
+
 /// Omits the secret and the URL.
 impl std::fmt::Debug for AddTargetRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -9,6 +9,7 @@
     allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
 )]
 
+mod alerts;
 mod backend_edits;
 mod backends;
 mod backup;

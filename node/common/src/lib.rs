@@ -6,6 +6,7 @@
     allow(clippy::disallowed_methods, reason = "tests may read the machine's clocks")
 )]
 
+pub mod alerts;
 pub mod allowance;
 pub mod audit;
 mod automation;

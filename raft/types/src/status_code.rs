@@ -380,6 +380,9 @@ catalogue! {
     ConversionIncomplete = "conversion-incomplete", Problem, after 0,
         "Encrypting or decrypting existing objects has skipped some."
         => "See the leader's log, then run the job again.";
+    AlertsFailing = "alerts-failing", Problem, after 60,
+        "Alerts or the heartbeat cannot be delivered."
+        => "Check the receiver, and try it with `holdfast admin cluster alerts test`.";
     WebhookFailing = "webhook-failing", Problem, after 60,
         "Events cannot be delivered to a webhook."
         => "`holdfast admin jobs` shows which and why.";

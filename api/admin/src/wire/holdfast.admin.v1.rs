@@ -18232,6 +18232,50 @@ pub struct SkippedEvent {
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
 }
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetAlertsRequest {}
+/// The keys of `alerts`. An unset field keeps its key, and an empty one removes it.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct SetAlertsRequest {
+    /// Also removes the format, unless that is given too.
+    #[prost(string, optional, tag = "1")]
+    pub url: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "2")]
+    pub format: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "3")]
+    pub heartbeat_url: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TestAlertsRequest {}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveAlertsRequest {}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlertSetup {
+    /// The webhook's URL without its path and query. Unset if alerts are off.
+    #[prost(string, optional, tag = "1")]
+    pub address: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "2")]
+    pub format: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "3")]
+    pub heartbeat_address: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether this call has delivered a test message.
+    #[prost(bool, tag = "4")]
+    pub test_sent: bool,
+    /// The start of the response, if this call has sent a heartbeat.
+    #[prost(string, optional, tag = "5")]
+    pub heartbeat_response: ::core::option::Option<::prost::alloc::string::String>,
+}
 /// Generated client implementations.
 pub mod targets_client {
     #![allow(
@@ -18422,6 +18466,93 @@ pub mod targets_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.Targets", "SkipEvent"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn get_alerts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetAlertsRequest>,
+        ) -> std::result::Result<tonic::Response<super::AlertSetup>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Targets/GetAlerts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Targets", "GetAlerts"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sends a test message and a heartbeat from this node, and changes the cluster settings if both are delivered.
+        pub async fn set_alerts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetAlertsRequest>,
+        ) -> std::result::Result<tonic::Response<super::AlertSetup>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Targets/SetAlerts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Targets", "SetAlerts"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sends a test message and a heartbeat from this node.
+        pub async fn test_alerts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TestAlertsRequest>,
+        ) -> std::result::Result<tonic::Response<super::AlertSetup>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Targets/TestAlerts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Targets", "TestAlerts"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stops alerts and the heartbeat.
+        pub async fn remove_alerts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveAlertsRequest>,
+        ) -> std::result::Result<tonic::Response<super::AlertSetup>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.Targets/RemoveAlerts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.Targets", "RemoveAlerts"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -18462,6 +18593,25 @@ pub mod targets_server {
             &self,
             request: tonic::Request<super::SkipEventRequest>,
         ) -> std::result::Result<tonic::Response<super::SkippedEvent>, tonic::Status>;
+        async fn get_alerts(
+            &self,
+            request: tonic::Request<super::GetAlertsRequest>,
+        ) -> std::result::Result<tonic::Response<super::AlertSetup>, tonic::Status>;
+        /// Sends a test message and a heartbeat from this node, and changes the cluster settings if both are delivered.
+        async fn set_alerts(
+            &self,
+            request: tonic::Request<super::SetAlertsRequest>,
+        ) -> std::result::Result<tonic::Response<super::AlertSetup>, tonic::Status>;
+        /// Sends a test message and a heartbeat from this node.
+        async fn test_alerts(
+            &self,
+            request: tonic::Request<super::TestAlertsRequest>,
+        ) -> std::result::Result<tonic::Response<super::AlertSetup>, tonic::Status>;
+        /// Stops alerts and the heartbeat.
+        async fn remove_alerts(
+            &self,
+            request: tonic::Request<super::RemoveAlertsRequest>,
+        ) -> std::result::Result<tonic::Response<super::AlertSetup>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct TargetsServer<T> {
@@ -18741,6 +18891,182 @@ pub mod targets_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SkipEventSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Targets/GetAlerts" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetAlertsSvc<T: Targets>(pub Arc<T>);
+                    impl<T: Targets> tonic::server::UnaryService<super::GetAlertsRequest>
+                    for GetAlertsSvc<T> {
+                        type Response = super::AlertSetup;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetAlertsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Targets>::get_alerts(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetAlertsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Targets/SetAlerts" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetAlertsSvc<T: Targets>(pub Arc<T>);
+                    impl<T: Targets> tonic::server::UnaryService<super::SetAlertsRequest>
+                    for SetAlertsSvc<T> {
+                        type Response = super::AlertSetup;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetAlertsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Targets>::set_alerts(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetAlertsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Targets/TestAlerts" => {
+                    #[allow(non_camel_case_types)]
+                    struct TestAlertsSvc<T: Targets>(pub Arc<T>);
+                    impl<
+                        T: Targets,
+                    > tonic::server::UnaryService<super::TestAlertsRequest>
+                    for TestAlertsSvc<T> {
+                        type Response = super::AlertSetup;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TestAlertsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Targets>::test_alerts(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TestAlertsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.Targets/RemoveAlerts" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveAlertsSvc<T: Targets>(pub Arc<T>);
+                    impl<
+                        T: Targets,
+                    > tonic::server::UnaryService<super::RemoveAlertsRequest>
+                    for RemoveAlertsSvc<T> {
+                        type Response = super::AlertSetup;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveAlertsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Targets>::remove_alerts(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveAlertsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -13,11 +13,12 @@ const PACKAGE: &str = ".holdfast.admin.v1.";
 /// The generator names its output after the protobuf package.
 const OUTPUT: &str = "holdfast.admin.v1.rs";
 /// Messages that contain secrets. They implement `Debug` by hand.
-const SECRET: [&str; 12] = [
+const SECRET: [&str; 13] = [
     "holdfast.admin.v1.BackendEdit",
     "holdfast.admin.v1.SiteInvitation",
     "holdfast.admin.v1.SitePairing",
     "holdfast.admin.v1.AddTargetRequest",
+    "holdfast.admin.v1.SetAlertsRequest",
     "holdfast.admin.v1.RedundancyChange",
     "holdfast.admin.v1.SignOnChange",
     "holdfast.admin.v1.ImportedKey",

@@ -2,6 +2,7 @@
 
 pub(crate) mod access_review;
 pub(crate) mod accounts;
+mod alerts;
 pub(crate) mod backend_changes;
 pub(crate) mod backend_edits;
 pub(crate) mod backend_trial;

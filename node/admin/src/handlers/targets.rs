@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use api_admin::proto::targets_server::Targets;
 use api_admin::proto::{
-    AddTargetRequest, ListTargetsRequest, SkipEventRequest, SkippedEvent, TargetGrant, TargetList,
-    TargetName, TargetSummary, TargetTest,
+    AddTargetRequest, AlertSetup, GetAlertsRequest, ListTargetsRequest, RemoveAlertsRequest,
+    SetAlertsRequest, SkipEventRequest, SkippedEvent, TargetGrant, TargetList, TargetName, TargetSummary,
+    TargetTest, TestAlertsRequest,
 };
 use api_admin::{AdminCaller, authenticated_caller};
 use node_common::audit;
@@ -20,7 +21,7 @@ use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
 use crate::base::error::Error;
-use crate::base::service::AdminService;
+use crate::base::service::{AdminService, Seen};
 use crate::handlers::settings::refused;
 
 /// How long a change waits for every reachable node to apply it.
@@ -108,6 +109,34 @@ impl Targets for Administrator {
         audit!(INFO, "admin.event_skip", %admin, target_name = target.as_str(), %bucket, key = skipped.key.as_str(), "admin skipped an event");
         Ok(Response::new(skipped))
     }
+
+    async fn get_alerts(&self, _: Request<GetAlertsRequest>) -> Result<Response<AlertSetup>, Status> {
+        Ok(Response::new(self.service()?.alert_setup().await?))
+    }
+
+    async fn set_alerts(&self, request: Request<SetAlertsRequest>) -> Result<Response<AlertSetup>, Status> {
+        let admin = authenticated_caller(&request)?;
+        let service = self.service()?;
+        let shown = Seen::of(&request);
+        let request = request.into_inner();
+        Ok(Response::new(
+            Box::pin(service.set_up_alerts(&admin, &request, shown)).await?,
+        ))
+    }
+
+    async fn test_alerts(&self, _: Request<TestAlertsRequest>) -> Result<Response<AlertSetup>, Status> {
+        Ok(Response::new(Box::pin(self.service()?.test_alert_setup()).await?))
+    }
+
+    async fn remove_alerts(
+        &self,
+        request: Request<RemoveAlertsRequest>,
+    ) -> Result<Response<AlertSetup>, Status> {
+        let admin = authenticated_caller(&request)?;
+        Ok(Response::new(
+            Box::pin(self.service()?.turn_off_alerts(&admin)).await?,
+        ))
+    }
 }
 
 /// Only the event at the target's cursor can be skipped, so a repeated command discards no other.
@@ -148,11 +177,16 @@ impl AdminService {
         self.agreement.validate(&new).map_err(refused)?;
         let revision = self.commit_settings(&seen, &new).await?;
         audit!(INFO, "admin.target_change", %admin, target_name = name, is_removal, "admin changed a target");
+        self.warn_unless_adopted(revision).await?;
+        Ok(list(&new))
+    }
+
+    pub(super) async fn warn_unless_adopted(&self, revision: u64) -> Result<(), Error> {
         let waiting_for = self.until_adopted(revision, ADOPTION_WAIT).await?.join(", ");
         if !waiting_for.is_empty() {
             node_cluster::warnings::add([format!("not yet in effect on these nodes: {waiting_for}")]);
         }
-        Ok(list(&new))
+        Ok(())
     }
 }
 

@@ -1,5 +1,6 @@
 //! `status`: cluster health, node status and open problems.
 
+mod alerts;
 mod consequences;
 pub(crate) mod health;
 mod idle_providers;

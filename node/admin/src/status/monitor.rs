@@ -1,4 +1,4 @@
-//! Checks this node's certificates, and publishes the status as metrics for the alert rules.
+//! Checks this node's certificates, and publishes the status to the metrics and the alerts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use node_server::pki::Authority;
 use node_storage::jobs::{BackgroundTask, BackgroundTasks, StepError, next_tick};
 use rustls::pki_types::UnixTime;
 
+use super::alerts::{AlertFeed, SendAlerts};
 use crate::base::administrator::Administrator;
 use crate::base::census::Caller;
 use crate::base::service::AdminService;
@@ -30,8 +31,11 @@ impl Administrator {
             administrator: self.clone(),
             tls,
         });
+        let (send_alerts, alerts) = SendAlerts::new(self.clone());
+        tasks.spawn(send_alerts);
         tasks.spawn(MonitorCluster {
             administrator: self,
+            alerts,
             forecasts: Vec::new(),
             counts: BTreeMap::new(),
         });
@@ -69,6 +73,7 @@ impl BackgroundTask for MonitorNode {
 
 struct MonitorCluster {
     administrator: Administrator,
+    alerts: AlertFeed,
     forecasts: Vec<BudgetForecast>,
     counts: BTreeMap<Code, u32>,
 }
@@ -84,7 +89,7 @@ impl BackgroundTask for MonitorCluster {
     async fn step(&mut self) -> Result<(), StepError> {
         let service = self.administrator.service()?;
         service.check_authority_key().await;
-        Box::pin(service.publish_status(&mut self.forecasts, &mut self.counts)).await;
+        Box::pin(service.publish_status(&self.alerts, &mut self.forecasts, &mut self.counts)).await;
         Ok(())
     }
 }
@@ -133,8 +138,14 @@ impl AdminService {
     }
 
     /// `forecasts` and `counts` are those that were published last.
-    async fn publish_status(&self, forecasts: &mut Vec<BudgetForecast>, counts: &mut BTreeMap<Code, u32>) {
+    async fn publish_status(
+        &self,
+        alerts: &AlertFeed,
+        forecasts: &mut Vec<BudgetForecast>,
+        counts: &mut BTreeMap<Code, u32>,
+    ) {
         let (status, health) = self.assess_for(Caller::Monitor).await;
+        alerts.publish(&status, &health);
         let findings = health
             .assessment
             .iter()

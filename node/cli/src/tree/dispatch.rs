@@ -88,6 +88,10 @@ impl ClusterCommand {
                 let apply = apply.read(timeout)?;
                 apply.at(&open().await?, form).await?;
             }
+            Self::Alerts { command } => {
+                let command = command.unwrap_or(crate::alerts::AlertsCommand::Show);
+                Box::pin(command.at(&open().await?, form)).await?;
+            }
             Self::Site(command) => Box::pin(command.at(&open().await?, timeout, form)).await?,
             Self::Upgrade(arguments) => arguments.at(&open().await?, form).await?,
             Self::Incidents(arguments) => arguments.at(&open().await?, form).await?,

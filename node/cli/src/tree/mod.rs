@@ -43,7 +43,7 @@ pub(crate) enum AnyForm {
 pub(crate) enum AdminCommand {
     /// Show cluster health, node status and open problems.
     Status(crate::status::Detail),
-    /// Manage nodes, settings, upgrades, sites and admin connections, and trace requests.
+    /// Manage nodes, settings, alerts, upgrades, sites and admin connections, and trace requests.
     #[command(subcommand)]
     Cluster(ClusterCommand),
     /// Manage disks and providers, and show their usage.
@@ -87,6 +87,11 @@ pub(crate) enum ClusterCommand {
     /// Show, edit or replace the cluster settings.
     #[command(subcommand)]
     Settings(SettingsCommand),
+    /// Send problems to a chat or webhook, and a heartbeat to a monitor.
+    Alerts {
+        #[command(subcommand)]
+        command: Option<crate::alerts::AlertsCommand>,
+    },
     /// Pair this cluster with a second site, and switch between them.
     #[command(subcommand)]
     Site(crate::site::SiteCommand),

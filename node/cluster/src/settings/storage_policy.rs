@@ -31,6 +31,7 @@ pub fn storage_policy(settings: &ClusterSettings, own: &raft_types::NodeName) ->
         replication: settings.replication,
         breaker: settings.breaker,
         maintenance: settings.maintenance,
+        alerts: settings.alerts.clone(),
         automation: settings.automation.clone(),
         targets: settings.targets.clone(),
         budgets: settings.budgets.clone(),

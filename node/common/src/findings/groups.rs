@@ -54,7 +54,9 @@ pub struct Group<'a> {
 pub fn by_cause<'a>(findings: impl IntoIterator<Item = Reported<'a>>) -> Vec<Group<'a>> {
     let mut members: Vec<Members<'a>> = Vec::new();
     for finding in findings {
-        let explaining = members.iter_mut().filter(|group| group.explains(&finding));
+        let explaining = members
+            .iter_mut()
+            .filter(|group| follows_from(&finding, &group.causes));
         if let [only] = Vec::from_iter(explaining).as_mut_slice() {
             only.consequences.push(finding);
         } else if let Some(same) = members
@@ -74,21 +76,22 @@ pub fn by_cause<'a>(findings: impl IntoIterator<Item = Reported<'a>>) -> Vec<Gro
     groups
 }
 
+/// Whether `causes` explain `symptom`, together or alone.
+pub fn follows_from(symptom: &Reported<'_>, causes: &[Reported<'_>]) -> bool {
+    if symptom.code == Code::BackendUnusable.name() && !symptom.backends.is_empty() {
+        // Several nodes or providers may be down, so each backend can have another cause.
+        let is_explained = |name: &String| causes.iter().any(|cause| cause.makes_unusable(name));
+        return symptom.backends.iter().all(is_explained);
+    }
+    causes.iter().any(|cause| cause.explains(symptom))
+}
+
 struct Members<'a> {
     causes: Vec<Reported<'a>>,
     consequences: Vec<Reported<'a>>,
 }
 
 impl<'a> Members<'a> {
-    fn explains(&self, symptom: &Reported<'_>) -> bool {
-        if symptom.code == Code::BackendUnusable.name() && !symptom.backends.is_empty() {
-            // Several nodes or providers may be down, so each backend can have another cause.
-            let is_explained = |name: &String| self.causes.iter().any(|cause| cause.makes_unusable(name));
-            return symptom.backends.iter().all(is_explained);
-        }
-        self.causes.iter().any(|cause| cause.explains(symptom))
-    }
-
     fn into_group(mut self) -> Group<'a> {
         self.consequences
             .sort_by_key(|finding| (!finding.is_outage(), !finding.is_problem));

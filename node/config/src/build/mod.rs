@@ -4,6 +4,7 @@
 //! are replaced by placeholders; the caller of [`build`] discards the result if there are problems.
 
 mod access;
+mod alerts;
 mod automation;
 mod budgets;
 mod cheapest;
@@ -185,6 +186,7 @@ fn cluster(
         size_limits: provider_options::size_limits(root, findings),
         bucket_policies: maintenance::bucket_policies(root, &backends, findings),
         maintenance: maintenance::build(root, findings),
+        alerts: alerts::build(root, findings),
         automation: automation::build(root, findings),
         blocks_public_access: *root.block_public_access,
         feature_keys: feature_keys(tree, root),
@@ -243,6 +245,7 @@ fn feature_keys(tree: &Section, root: &RootKeys) -> Vec<(Feature, String)> {
         (Feature::Teams, groups),
         (Feature::Bills, root.cost.given_at()),
         (Feature::SharedCache, root.cache.size.given_at()),
+        (Feature::Alerts, root.alerts.url.given_at()),
         (Feature::Targets, root.targets.given_at()),
         (Feature::EventDelivery, targets::delivery_key(root)),
         (Feature::EventBacklog, root.notifications.max_backlog.given_at()),

@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use node_common::alerts::AlertFormat;
 use node_common::targets::Sasl;
 use node_common::{CacheSize, ScrubMode, Shortage};
 use node_planner::RoutingStrategy;
@@ -191,6 +192,9 @@ field_types! {
 
 field_types! {
     AdminRole { "viewer" => Viewer, "operator" => Operator, "admin" => Admin } else Viewer;
+    AlertFormat {
+        "slack" => Slack, "mattermost" => Mattermost, "discord" => Discord, "ntfy" => Ntfy, "json" => Json
+    } else Json;
     BackendType { "fs" => Fs, "s3" => S3, "memory" => Memory, "node" => Node } else Fs;
     CompressionLevel { "fastest" => Fastest, "default" => Default, "better" => Better, "best" => Best } else Default;
     CredentialSource { "static" => Static, "default_chain" => DefaultChain } else Static;

@@ -10,6 +10,7 @@
 mod declare;
 
 pub(super) mod access;
+mod alerts;
 mod automation;
 pub(super) mod backup;
 pub(super) mod budgets;
@@ -40,6 +41,7 @@ use node_planner::RoutingStrategy;
 use raft_types::records::StorageClass;
 
 use self::access::{AuthKeys, BucketKeys, UserKeys};
+use self::alerts::AlertKeys;
 use self::automation::{LifecycleKeys, NotificationKeys};
 use self::backup::BackupKeys;
 use self::budgets::{CostKeys, UsageFlushKeys};
@@ -459,6 +461,8 @@ section! {
         reconcile: ReconcileKeys = key(Form::Section(ReconcileKeys::KEYS)).local();
         /// Buckets and directories to migrate from or export to. List them in every node's file.
         remotes: List<RemoteKeys> = key(Form::Sections(RemoteKeys::KEYS)).local().live();
+        /// Messages to the operator about problems, and a heartbeat.
+        alerts: AlertKeys = key(Form::Section(AlertKeys::KEYS));
         /// Webhooks.
         notifications: NotificationKeys = key(Form::Section(NotificationKeys::KEYS));
         /// Where the rules of buckets may replicate objects and send events; at most 64.

@@ -79,6 +79,8 @@ pub struct ClusterSettings {
     pub bucket_policies: BTreeMap<BucketName, BucketOverrides>,
     /// Rebalancing, scrubbing and expiry of uploads.
     pub maintenance: MaintenanceSettings,
+    /// Where alerts and the heartbeat go; `None` if they are off.
+    pub alerts: Option<node_common::alerts::AlertSettings>,
     /// Lifecycle rules and notifications.
     pub automation: AutomationSettings,
     /// Whether public access is blocked for every bucket.

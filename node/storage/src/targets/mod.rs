@@ -2,6 +2,7 @@
 //!
 //! A missing target, an ungranted one and one of the wrong type look alike, so tenants cannot probe for names.
 
+pub mod alerts;
 mod kafka;
 mod nats;
 mod sink;

@@ -23,6 +23,10 @@ impl Throttle {
         }
     }
 
+    pub(super) fn is_paused(&self) -> bool {
+        self.end().is_some()
+    }
+
     fn end(&self) -> Option<Instant> {
         self.0.lock().filter(|end| *end > Instant::now())
     }

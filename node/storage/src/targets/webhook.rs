@@ -1,4 +1,4 @@
-//! Posts a signed body to a webhook.
+//! Sends signed requests to a webhook.
 
 use std::time::Duration;
 
@@ -35,19 +35,28 @@ pub(crate) async fn client(webhook: &Webhook, access: Access) -> Result<Client, 
     })
 }
 
-/// Follows only the redirects that repeat a POST, and sends an event to no other server than the configured one.
 pub(crate) async fn post(
     client: &Client,
     webhook: &Webhook,
     content_type: &str,
     body: Bytes,
 ) -> Result<(), String> {
+    send(client, webhook, Some((content_type, body))).await.map(drop)
+}
+
+/// Posts `content`, a content type and a body, or sends a GET if there is none. Returns the body of the response.
+/// Follows only the redirects that repeat a POST, and sends to no other server than the configured one.
+pub(super) async fn send(
+    client: &Client,
+    webhook: &Webhook,
+    content: Option<(&str, Bytes)>,
+) -> Result<Bytes, String> {
     let mut url = webhook.url.clone();
     for _ in 0..=MAX_REDIRECTS {
-        let head = post_to(client, webhook, &url, content_type, body.clone()).await?;
+        let (head, response) = send_to(client, webhook, &url, content.clone()).await?;
         let status = head.status;
         match status.as_u16() {
-            200..=299 => return Ok(()),
+            200..=299 => return Ok(response),
             307 | 308 => url = https::redirect_target(&url, &head.headers)?,
             301..=303 => {
                 return Err(format!(
@@ -77,16 +86,17 @@ fn retry_after(head: &response::Parts) -> Option<Duration> {
     date.duration_since(raft_time::timestamp()).try_into().ok()
 }
 
-async fn post_to(
+async fn send_to(
     client: &Client,
     webhook: &Webhook,
     url: &Uri,
-    content_type: &str,
-    body: Bytes,
-) -> Result<response::Parts, String> {
-    let mut request = Request::post(url)
-        .header(CONTENT_TYPE, content_type)
-        .header(USER_AGENT, https::USER_AGENT);
+    content: Option<(&str, Bytes)>,
+) -> Result<(response::Parts, Bytes), String> {
+    let (request, body) = match content {
+        Some((content_type, body)) => (Request::post(url).header(CONTENT_TYPE, content_type), body),
+        None => (Request::get(url), Bytes::new()),
+    };
+    let mut request = request.header(USER_AGENT, https::USER_AGENT);
     if let Some(token) = &client.access.token {
         request = request.header(AUTHORIZATION, format!("Bearer {}", token.as_str()).into_bytes());
     } else if let Some((user, password)) = &client.access.login {
@@ -107,7 +117,10 @@ async fn post_to(
         .await
         .map_err(|error| chain(&error))?;
     let (head, content) = response.into_parts();
-    // The body is read only so that the connection can be reused.
-    drop(Limited::new(content, 64 << 10).collect().await);
-    Ok(head)
+    // The status alone decides the result, so an overlong or broken body counts as empty.
+    let content = Limited::new(content, 64 << 10).collect().await;
+    Ok((
+        head,
+        content.map(|content| content.to_bytes()).unwrap_or_default(),
+    ))
 }

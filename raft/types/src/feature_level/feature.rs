@@ -151,6 +151,8 @@ features! {
     OutageWait since 11: "repair waits a day for an unreachable provider, and leaves clients a quarter of each budget",
     /// Every node deducts from a backend's quota the finished replicas without a row that sweeps have kept.
     KeptReplicas since 11: "replicas that the sweep keeps are counted against the quota",
+    /// The settings may have `alerts`, and the leader records the open alerts.
+    Alerts since 11: "alerts and the heartbeat",
     /// The settings may choose the routing strategy `cheapest`.
     CheapestRouting since 11: "`routing_strategy: cheapest`",
     /// Usage reports carry prices, usage rows add up storage over time, and the settings may have `cost`.

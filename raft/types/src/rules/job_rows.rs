@@ -30,6 +30,8 @@ pub enum JobRow<'a> {
     RecoverySources(Incarnation),
     /// The fingerprint of the last recovery kit, as raw bytes.
     RecoveryKit,
+    /// The alerts that are due or sent: a JSON array of `[is_sent, code, node, subject]`.
+    Alerts,
     /// The expiry clock, as 8 big-endian bytes.
     ExpiryClock,
     /// The latest rewind of cluster time. Only the state machine writes it.
@@ -100,6 +102,7 @@ impl<'a> JobRow<'a> {
             Self::RecoveryHold => "recovery-hold".to_owned(),
             Self::RecoverySources(incarnation) => format!("recovery-sources-{incarnation}"),
             Self::RecoveryKit => "recovery-kit".to_owned(),
+            Self::Alerts => "alerts".to_owned(),
             Self::ExpiryClock => "expiry_clock".to_owned(),
             Self::LatestRewind => "clock_rewind".to_owned(),
             Self::MergedRewind => "rewind-clock".to_owned(),
@@ -132,6 +135,7 @@ impl<'a> JobRow<'a> {
             Self::RestoreFloor,
             Self::RecoveryHold,
             Self::RecoveryKit,
+            Self::Alerts,
             Self::ExpiryClock,
             Self::LatestRewind,
             Self::MergedRewind,
@@ -166,6 +170,8 @@ impl<'a> JobRow<'a> {
             }
             // A recovery takes the backends from any other instance of the cluster.
             Self::DeletionWait => OnRecovery::Cleared,
+            // The recovered alerts may have ended long ago. Open problems are announced again.
+            Self::Alerts => OnRecovery::Cleared,
             // The backend may have returned since the recovered state.
             Self::Outage(_) => OnRecovery::Cleared,
             // These name the positions or the incarnation that they apply to.
@@ -212,6 +218,8 @@ impl<'a> JobRow<'a> {
             Self::Outage(_) => OnDamage::Absent,
             // A circuit that is still open, or a quota that is still nearly full, is reported again.
             Self::BackendEvents(_) => OnDamage::Absent,
+            // Open problems are announced again.
+            Self::Alerts => OnDamage::Absent,
             // The replicas then stay without being counted.
             Self::KeptReplicas(_) => OnDamage::Absent,
             // The next report writes it again, and two running primaries renew their conflict.
@@ -273,6 +281,7 @@ mod tests {
                 "recovery-sources-0000000200000000000000ff",
             ),
             (JobRow::RecoveryKit, "recovery-kit"),
+            (JobRow::Alerts, "alerts"),
             (JobRow::ExpiryClock, "expiry_clock"),
             (JobRow::LatestRewind, "clock_rewind"),
             (JobRow::MergedRewind, "rewind-clock"),

@@ -226,6 +226,10 @@ calls! {
     RemoveTarget:          Admin,    UnlessProtected, Served;
     SkipEvent:             Operator, Always,          Served;
     TestTarget:            Operator, Always,          Served;
+    GetAlerts:             Viewer,   Always,          Served;
+    SetAlerts:             Admin,    UnlessProtected, Served;
+    TestAlerts:            Operator, Always,          Served;
+    RemoveAlerts:          Admin,    UnlessProtected, Served;
 
     // teams.proto
     ListEntities:          Viewer,   Always,          Served;

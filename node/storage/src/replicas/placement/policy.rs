@@ -19,6 +19,7 @@ pub struct StoragePolicy {
     pub replication: ReplicationSettings,
     pub breaker: BreakerSettings,
     pub maintenance: MaintenanceSettings,
+    pub alerts: Option<node_common::alerts::AlertSettings>,
     pub automation: AutomationSettings,
     pub targets: Vec<node_common::targets::Target>,
     pub budgets: BTreeMap<BackendName, BudgetSettings>,
