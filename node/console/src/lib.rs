@@ -16,6 +16,7 @@
 //! Internal to Holdfast: items are public only for the other crates of the workspace.
 
 mod actions;
+mod alerts;
 mod backend_forms;
 mod bucket_settings;
 mod calls;

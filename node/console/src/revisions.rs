@@ -6,13 +6,14 @@ use crate::problem::Problem;
 /// The actions that need no revision, separated by spaces. Any other needs one, so a new form cannot forget it.
 const EXEMPT: &[&str] = &[
     // They store nothing.
-    "exists plan-restore preview-lifecycle probe share-link temporary-credentials",
+    "exists plan-restore preview-lifecycle probe share-link temporary-credentials test-alerts",
     // They add or remove one item, and keep the others.
     "add-backend invite-node revoke-invitation create-bucket delete-bucket create-snapshot",
     "create-group create-user create-key delete-key create-own-key delete-own-key",
     "create-named-key grant-named-key destroy-named-key cancel-key-destruction",
     // They name one of two states. If the other is no longer current, the form changes nothing.
     "cordon drain pause-job resume-job versioning legal-hold enable-named-key disable-named-key",
+    "remove-alerts",
     // It removes whatever is public now.
     "bucket-private",
     // They start work, or act on objects.

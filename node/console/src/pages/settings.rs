@@ -12,8 +12,10 @@ use crate::problem::Problem;
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let settings = context.call::<calls::GetSettings>(GetSettingsRequest {}).await?;
     let status = Box::pin(context.call::<calls::GetStatus>(GetStatusRequest {})).await?;
+    let alerts = Box::pin(crate::alerts::card(context, settings.revision)).await?;
     let content = html! {
         (heading("Settings", format!("Revision {}, applied on {} through {}", settings.revision, moment(settings.taken_ms), settings.taken_by), html! {}))
+        (alerts)
         (card("Drift", drift(&status.nodes)))
         (card("Cluster settings", html! { p { "Values that differ from the defaults. Secrets are left out." } pre tabindex="0" { (printable(&settings.yaml)) } }))
     };
