@@ -15,8 +15,8 @@ use crate::base::service::AdminService;
 pub(super) const IDLE_AFTER: Duration = Duration::from_mins(3);
 
 impl AdminService {
-    /// The problems of failed checks, and the notes of checks that a budget prevents. Only an operator starts a check,
-    /// so that an idle cluster sends no requests by itself.
+    /// The problems of failed checks, and the notes of checks that a budget prevents. An operator starts a check.
+    /// The monitor does so only on the leader and for alerts, because providers bill for requests.
     pub(crate) async fn check_providers(&self, caller: Caller, idle_after: Duration) -> Vec<Finding> {
         let policy = self.backends.policy();
         let mut providers = self.backends.all();
@@ -24,7 +24,8 @@ impl AdminService {
             let mut listed = policy.backends.iter();
             listed.any(|listed| listed.is_provider && listed.name == **attached.backend.name())
         });
-        if caller == Caller::Operator && !providers.is_empty() {
+        let is_watching = policy.alerts.is_some() && self.metadata.leads();
+        if (caller == Caller::Operator || is_watching) && !providers.is_empty() {
             // The check of the nodes reports a table that cannot be read.
             let nodes = queries::nodes(&self.metadata.local()).map_or(usize::MAX, |nodes| nodes.len());
             let checks: Vec<_> = providers

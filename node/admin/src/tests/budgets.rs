@@ -318,6 +318,33 @@ async fn refused_reads_are_shown_unless_the_figures_explain_them() {
 }
 
 #[tokio::test]
+async fn alerts_make_the_leader_check_idle_providers_within_their_budget() {
+    let world = World::with(Options::two_copies()).await;
+    let settings =
+        super::file("backends: [{name: memory-1, type: memory}]\nalerts: {url: 'https://hooks.test/a'}");
+    world.change_policy(|policy| {
+        policy.alerts = settings.alerts;
+        policy.backends[0].is_provider = true;
+    });
+    for backend in &world.backends {
+        let unavailable = Fault::FailBefore(|| ErrorKind::Unavailable);
+        backend.script.on(Operation::Get, When::Always, unavailable);
+    }
+    let service = admin_service(&world);
+    // One check is more than 0.5 % of the first budget. The second backend is a disk.
+    for (budget, failing) in [(100 << 10, ""), (1 << 30, "memory-1")] {
+        world.limit_egress(0, budget);
+        let found = service.check_providers(Caller::Monitor, Duration::ZERO).await;
+        assert_eq!(
+            String::from_iter(found.into_iter().map(|found| found.subject)),
+            failing
+        );
+    }
+    drop(service);
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn writes_do_not_hide_that_a_provider_refuses_reads() {
     let world = World::new().await;
     world.change_policy(|policy| policy.backends[0].is_provider = true);

@@ -1,6 +1,6 @@
 //! Reads the identity of a provider that has had no request for a while, because it can die unnoticed.
 //!
-//! Only `status` starts a check. A failed check opens the circuit, which makes the other nodes probe too.
+//! `status` starts a check, and so does the leader if alerts are set up. A failed check opens the circuit, which makes the other nodes probe too.
 
 use std::sync::Arc;
 use std::time::Duration;
