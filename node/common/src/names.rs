@@ -164,6 +164,9 @@ pub const CACHE_MISSES: &str = "s3o_cache_misses_total";
 pub const CACHE_EVICTIONS: &str = "s3o_cache_evictions_total";
 pub const CACHE_SIZE: &str = "s3o_cache_size_bytes";
 pub const CACHE_ENTRIES: &str = "s3o_cache_entries";
+pub const CACHE_DISK_CAPACITY: &str = "holdfast_cache_disk_capacity_bytes";
+pub const CACHE_DISK_WRITTEN: &str = "holdfast_cache_disk_written_bytes_total";
+pub const CACHE_DISK_DROPS: &str = "holdfast_cache_disk_dropped_total";
 pub const CACHE_PEER_READS: &str = "holdfast_cache_peer_reads_total";
 pub const CACHE_PEER_DROPPED: &str = "holdfast_cache_peer_dropped_total";
 pub const BLOBS_SUSPECT: &str = "s3o_blobs_suspect";
@@ -774,6 +777,17 @@ pub const CATALOGUE: &[Metric] = &[
     counter(CACHE_EVICTIONS, &[], "Entries evicted from the cache's memory."),
     gauge(CACHE_SIZE, &[], "Bytes in the cache's memory."),
     gauge(CACHE_ENTRIES, &[], "Entries in the cache's memory."),
+    gauge(
+        CACHE_DISK_CAPACITY,
+        &[],
+        "The size of the cache's disk tier; 0 while it is off.",
+    ),
+    counter(CACHE_DISK_WRITTEN, &[], "Bytes written to the cache's disk tier."),
+    counter(
+        CACHE_DISK_DROPS,
+        &[],
+        "Chunks that were not cached, because the queue of the disk tier was full.",
+    ),
     counter(
         CACHE_PEER_READS,
         &["outcome"],

@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use super::digests::Digests;
 use super::gauges::Gauges;
 use super::inventory::Inventory;
+use super::read_cache::ChunkStores;
 use super::read_probe::ReadProbe;
 use super::running::{Parts, RunningNode};
 use crate::peering::Peers;
@@ -33,6 +34,7 @@ pub(super) struct NodeComponents {
     pub(super) tasks: BackgroundTasks,
     pub(super) config: LoadedConfig,
     pub(super) stores: Arc<ConfiguredStores>,
+    pub(super) chunks: ChunkStores,
     pub(super) metadata: Metadata,
     pub(super) settings: Arc<Adopted>,
     pub(super) local_status: Arc<LocalNodeStatus>,
@@ -54,6 +56,7 @@ impl NodeComponents {
             mut tasks,
             config,
             stores,
+            chunks,
             metadata,
             settings,
             local_status,
@@ -71,6 +74,7 @@ impl NodeComponents {
         let parts = Mutex::new(Some(Parts {
             shipper,
             tasks,
+            chunks,
             admins,
             jobs,
             attaching,

@@ -3,27 +3,26 @@
 use std::sync::Arc;
 
 use api_s3::s3::body::{BodyConfig, BodyResources};
-use node_backend::space::Reserve;
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::stores::ConfiguredStores;
 use node_cluster::settings::agreement::Agreement;
 use node_cluster::settings::validator::InvalidSettings;
-use node_common::findings::Code;
 use node_config::{ClusterSettings, EncryptionMode, NodeConfig};
 use node_crypto::EncryptionDisabled;
 use node_crypto::frame::ChunkSize;
 use node_identity::grants::Grants;
 use node_identity::master_keys;
 use node_server::lifecycle::AssembleError;
-use node_storage::jobs::{JobParts, JobTimes, LocalNodeStatus};
+use node_storage::jobs::{JobParts, JobTimes};
 use node_storage::keys::{BucketKeys, MasterKeys};
 use node_storage::metadata::Metadata;
 use node_storage::objects::{Access, Gateway, GatewayParts, Granted, ObjectLimits};
-use node_storage::replicas::{BlobReader, BlobWriter, DiscardQueue, EpochLimits, Epochs, ReadCache};
+use node_storage::replicas::{BlobReader, BlobWriter, DiscardQueue, EpochLimits, Epochs, SharedChunks};
 use raft_machine::queries;
 use raft_types::Incarnation;
 
 use super::context::Context;
+use super::read_cache::ChunkStores;
 use super::sizes::Sizes;
 
 /// The components that read and write objects.
@@ -34,6 +33,7 @@ pub(super) struct DataPath {
     pub(super) epochs: Arc<Epochs>,
     pub(super) keys: Arc<BucketKeys>,
     pub(super) reader: Arc<BlobReader>,
+    pub(super) chunks: ChunkStores,
     pub(super) stores: Arc<ConfiguredStores>,
 }
 
@@ -67,12 +67,11 @@ impl Context<'_> {
     }
 
     /// Builds the data path, and the inputs of the background jobs that consume its queues.
-    pub(super) async fn data_path(
+    pub(super) fn data_path(
         &self,
         keys: Arc<BucketKeys>,
         backend_access: &BackendAccess,
     ) -> Result<(DataPath, JobParts), AssembleError> {
-        let reserve = backend_access.disks.reserve();
         let mut discards = DiscardQueue::new();
         let discarded = discards
             .take_receiver()
@@ -90,7 +89,8 @@ impl Context<'_> {
             incarnations(&self.metadata)?,
             Arc::clone(&self.backends),
         );
-        let reader = reader.with_cache(read_cache(self.local, reserve, &self.local_status).await?);
+        let chunks = self.chunk_stores(backend_access)?;
+        let reader = reader.with_chunks(Arc::<SharedChunks>::clone(&chunks.shared));
         let reader = Arc::new(reader.with_hedging(self.local.server.hedged_reads));
         self.backends.set_extra_requests(self.local.server.extra_requests);
         let chunk = ChunkSize::from_bytes(u64::from(self.settings.encryption.chunk_size))
@@ -143,6 +143,7 @@ impl Context<'_> {
             epochs,
             keys,
             reader,
+            chunks,
             stores,
         };
         Ok((data, jobs))
@@ -181,36 +182,6 @@ fn incarnations(metadata: &Metadata) -> Result<Vec<Incarnation>, AssembleError> 
             tag: row.tag,
         })
         .collect())
-}
-
-async fn read_cache(
-    local: &NodeConfig,
-    reserve: &Reserve,
-    status: &LocalNodeStatus,
-) -> Result<Option<ReadCache>, String> {
-    let config = &local.cache;
-    let in_memory = || ReadCache::new(Sizes::of(local).read_cache, config.max_object_size);
-    let Some(dir) = config.dir.as_ref().filter(|_| config.enabled) else {
-        return Ok(config.enabled.then(in_memory));
-    };
-    match in_memory()
-        .with_reserve(reserve.clone())
-        .with_disk(dir, config.disk_size)
-        .await
-    {
-        Ok(cache) => Ok(Some(cache)),
-        Err(error) if error.kind() == std::io::ErrorKind::StorageFull => {
-            let problem = "its disk cache is off, because cache.disk_size does not fit above the disk reserve; \
-                lower it or free space, and restart the node";
-            tracing::warn!(problem, "caching in memory only");
-            status.set_problem(Code::DiskCacheOff, Some(problem.to_owned()));
-            Ok(Some(in_memory()))
-        }
-        Err(error) => Err(format!(
-            "cannot use cache.dir {}: {error}; set it to a writable directory that only this node uses",
-            dir.display()
-        )),
-    }
 }
 
 fn epoch_limits(settings: &ClusterSettings) -> EpochLimits {

@@ -13,6 +13,7 @@ mod gauges;
 mod inventory;
 mod pass_through;
 mod raft_node;
+mod read_cache;
 mod read_probe;
 mod register;
 mod rollback_check;

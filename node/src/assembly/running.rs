@@ -37,6 +37,7 @@ use tokio::time::{sleep, timeout};
 use super::digests::Digests;
 use super::gauges::Gauges;
 use super::inventory::Inventory;
+use super::read_cache::ChunkStores;
 use super::read_probe::ReadProbe;
 use crate::peering::Peers;
 
@@ -91,6 +92,7 @@ pub struct RunningNode {
 pub(super) struct Parts {
     /// Backups, the monitor, the read probe, settings changes and the upkeep of local files.
     pub(super) tasks: BackgroundTasks,
+    pub(super) chunks: ChunkStores,
     /// `None` without automatic backups.
     pub(super) shipper: Option<Arc<Shipper>>,
     pub(super) admins: AdminServers,
@@ -118,6 +120,7 @@ impl RunningNode {
         let Parts {
             shipper,
             mut tasks,
+            chunks,
             admins,
             jobs,
             attaching,
@@ -128,6 +131,7 @@ impl RunningNode {
         } = parts;
         admins.stop().await;
         tasks.shutdown().await;
+        chunks.close().boxed().await;
         drop(attaching);
         jobs.stop().await;
         if let Some(shipper) = shipper {

@@ -130,11 +130,11 @@ impl Context<'_> {
     /// Starts automatic backups, and the upkeep of markers and local files.
     pub(super) fn start_upkeep(
         &self,
+        tasks: &mut BackgroundTasks,
         config: &LoadedConfig,
         shipper: Option<Arc<Shipper>>,
         schedule: Schedule,
-    ) -> BackgroundTasks {
-        let mut tasks = BackgroundTasks::new(Arc::clone(&self.local_status));
+    ) {
         if schedule == Schedule::Timed {
             tasks.spawn(Arc::clone(&self.markers).task());
             if let Some(shipper) = shipper {
@@ -150,6 +150,5 @@ impl Context<'_> {
         if self.own.file.is_managed() {
             tasks.spawn(keep_saved(Arc::clone(&self.agreement), Arc::clone(config)));
         }
-        tasks
     }
 }

@@ -3,6 +3,7 @@
 use api_s3::s3::Limits;
 use api_s3::s3::body::BodyConfig;
 use node_config::NodeConfig;
+use node_storage::replicas::CacheMemory;
 use raft::memory::MemoryLimit;
 
 /// What a process without metadata keeps for everything but the objects of s3proxy.
@@ -50,7 +51,11 @@ impl Sizes {
             sizes.block_cache = limit.scale(32 << 20, sizes.block_cache);
         }
         if !config.cache.has_max_size {
-            sizes.read_cache = scale(16 << 20, sizes.read_cache);
+            sizes.read_cache = if config.cache.enabled {
+                scale(16 << 20, sizes.read_cache)
+            } else {
+                CacheMemory(limit).memory_tier()
+            };
         }
         if !config.server.has_max_connections {
             sizes.connections = limit.scale(512, sizes.connections);
@@ -92,7 +97,14 @@ mod tests {
             (1024, [512, 256, 256, 128, 64, 96, 256, 4096]),
             (8192, [1024, 256, 256, 128, 64, 96, 256, 4096]),
         ] {
-            assert_eq!(sizes(limit, ""), expected, "{limit} MiB");
+            assert_eq!(sizes(limit, "cache: {enabled: true}"), expected, "{limit} MiB");
+        }
+    }
+
+    #[test]
+    fn the_cluster_cache_takes_little_memory() {
+        for (limit, expected) in [(128, 4), (256, 4), (512, 8), (1024, 16), (8192, 16)] {
+            assert_eq!(sizes(limit, "")[6], expected, "{limit} MiB");
         }
     }
 

@@ -23,7 +23,7 @@ use node_config::{ClusterSettings, Config, ListenHost, NodeConfig};
 use node_console::Console;
 use node_server::http::bind;
 use node_server::lifecycle::{Assemble, AssembleError, Assembled};
-use node_storage::jobs::{Jobs, LocalNodeStatus, Schedule, SharedSettingsStatus};
+use node_storage::jobs::{BackgroundTasks, Jobs, LocalNodeStatus, Schedule, SharedSettingsStatus};
 use node_storage::objects::{BodyBudget, Gateway};
 use node_storage::replicas::Backends;
 use raft::Admission;
@@ -241,7 +241,7 @@ impl Startup<'_> {
         let keys = context.load_keys().await?;
         buckets::ensure(&context.metadata, context.settings).await?;
         Box::pin(history::ensure_default(&context.metadata, context.settings)).await?;
-        let (data, job_parts) = context.data_path(keys, &attach.access).await?;
+        let (data, job_parts) = context.data_path(keys, &attach.access)?;
         // Before `Adopted::new` opens admission.
         restrict_derived_token(&context.metadata, context.local, &context.agreement.secret);
         let adopted = Arc::new(Adopted::new(
@@ -253,6 +253,10 @@ impl Startup<'_> {
             context.own,
             context.settings,
         ));
+
+        // Started early, so that the disk tier is usually open before the first read.
+        let mut tasks = BackgroundTasks::new(Arc::clone(&context.local_status));
+        tasks.spawn(context.keep_cache(&data.chunks, &data.reader, &attach.access));
 
         let backup = Backup::new(context.metadata.clone(), Arc::clone(&context.agreement.secret));
         let shipper = context.backup_shipper(&backup);
@@ -275,7 +279,7 @@ impl Startup<'_> {
         );
         let gauges = context.start_gauges(&data);
         let config = context.loaded_config();
-        let mut tasks = context.start_upkeep(&config, shipper.clone(), self.schedule);
+        context.start_upkeep(&mut tasks, &config, shipper.clone(), self.schedule);
         if context.local.cluster.is_some() {
             tasks.spawn(follower.task(Arc::clone(&config), Arc::clone(&data.keys)));
         }
@@ -315,6 +319,7 @@ impl Startup<'_> {
             tasks,
             config,
             stores: data.stores,
+            chunks: data.chunks,
             metadata: context.metadata,
             local_status: context.local_status,
             backends: attach.backends,

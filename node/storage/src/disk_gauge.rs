@@ -53,7 +53,7 @@ impl DiskGauge {
 }
 
 /// A device number is unique within one boot of a kernel. The file system's own id is not: cloned machines share it.
-fn file_system_id(path: &Path) -> Option<String> {
+pub(crate) fn file_system_id(path: &Path) -> Option<String> {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     let device = node_backend::file_system::device(path).ok()?;
     Some(format!("{}/{device}", boot.trim()))

@@ -284,6 +284,9 @@ pub struct DiskSpace {
     /// Whether nothing is usable for lack of inodes.
     #[prost(bool, tag = "6")]
     pub lacks_inodes: bool,
+    /// Whether a read cache is on the same file system. It is deleted before any history.
+    #[prost(bool, tag = "7")]
+    pub holds_cache: bool,
 }
 
 impl About {
@@ -330,9 +333,15 @@ impl DiskSpace {
     /// The least space that any of these nodes reports for a backend.
     pub(crate) fn reported<'a>(nodes: impl IntoIterator<Item = &'a About>, backend: &str) -> Option<Self> {
         let reported = nodes.into_iter().filter_map(|node| node.disks.get(backend));
-        reported
-            .min_by_key(|disk| (disk.usable, Reverse(disk.deficit)))
-            .copied()
+        let reported: Vec<&Self> = reported.collect();
+        let holds_cache = reported.iter().any(|disk| disk.holds_cache);
+        let least = reported
+            .into_iter()
+            .min_by_key(|disk| (disk.usable, Reverse(disk.deficit)))?;
+        Some(Self {
+            holds_cache,
+            ..*least
+        })
     }
 
     /// The part of the reserve that no file takes up.

@@ -189,8 +189,8 @@ catalogue! {
         "Requests lack memory for their bodies."
         => "Raise the memory budget, or run fewer transfers at once.";
     DiskCacheOff = "disk-cache-off", Problem, after 0,
-        "The disk cache does not fit."
-        => "Lower `cache.disk_size` or free space, and restart the node.";
+        "The disk cache does not fit, or its directory or disk has failed."
+        => "Lower its size, free space, or repair the directory. The node tries again by itself.";
     NodeLeaving = "node-leaving", Problem, after 0,
         "The removal of a node has not finished."
         => "If this lasts, see the leader's log.";

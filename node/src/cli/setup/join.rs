@@ -12,6 +12,7 @@ use node_cluster::enrollment::directory::label_of;
 use node_cluster::enrollment::{Admitted, Member, Vacancy};
 use node_common::human::printable;
 use node_config::tls::shut_out::{is_replaced, roots};
+use node_storage::replicas::DiskKeeper;
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -21,7 +22,7 @@ use super::{Error, JoinArgs, Machine, host, runtime};
 /// How long the cluster may take to respond. It may have to remove the replaced node.
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The entries of a data directory that are not moved aside, by the start of their names.
-const STAYING: [&str; 3] = ["LOCK", "lost+found", "replaced-"];
+const STAYING: [&str; 4] = ["LOCK", "lost+found", "replaced-", DiskKeeper::DIRECTORY];
 
 pub(crate) fn join(arguments: &JoinArgs) -> Result<(), Error> {
     let token: Token = arguments.token.parse()?;

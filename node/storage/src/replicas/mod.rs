@@ -51,6 +51,7 @@ pub use placement::view::{BackendView, SpaceSplit};
 pub use read::cache::ReadCache;
 pub(crate) use read::checked::CheckedBody;
 pub use read::chunks::ChunkStore;
+pub use read::chunks::disk::{CacheMemory, DiskChunks, DiskKeeper};
 #[cfg(any(test, feature = "testing"))]
 pub use read::chunks::memory::MemoryChunks;
 pub use read::chunks::shared::{DialHome, SharedChunks};

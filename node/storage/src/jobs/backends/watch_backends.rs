@@ -115,10 +115,11 @@ impl Job for FollowHints {
             let nodes: Vec<_> = recent
                 .map(|report| NodeReport::decode(report.content.clone()).about)
                 .collect();
-            let mut hints = failing_elsewhere(reports, shared.metadata.session().id());
+            let mut hints = failing_elsewhere(&reports, shared.metadata.session().id());
             hints.extend(shared.backends.long_silent(raft_time::monotonic()));
             shared.backends.take_hints(&hints);
             shared.follow_load(&nodes)?;
+            shared.follow_demands(&reports)?;
         }
         Ok(())
     }
@@ -181,11 +182,11 @@ fn usable_backends(reports: &[Report]) -> BTreeSet<(SessionId, BackendId)> {
     usable
 }
 
-fn failing_elsewhere(reports: Vec<Report>, own: SessionId) -> BTreeSet<BackendId> {
+fn failing_elsewhere(reports: &[Report], own: SessionId) -> BTreeSet<BackendId> {
     reports
-        .into_iter()
+        .iter()
         .filter(|report| report.session != own && report.age < HINT_KEPT)
-        .flat_map(|report| NodeReport::decode(report.content).failing)
+        .flat_map(|report| NodeReport::decode(report.content.clone()).failing)
         .collect()
 }
 
@@ -207,13 +208,13 @@ mod tests {
                 leader_applied: 0,
             }
         };
-        let reports = vec![
+        let reports = [
             report(1, Duration::ZERO),
             report(2, Duration::ZERO),
             report(3, HINT_KEPT),
         ];
         assert_eq!(
-            failing_elsewhere(reports, SessionId(1)),
+            failing_elsewhere(&reports, SessionId(1)),
             BTreeSet::from([BackendId(2)])
         );
     }

@@ -201,12 +201,15 @@ impl Relief {
                 self.demanded_since.remove(&backend.id);
                 continue;
             }
+            // Only a measurement from after the read cache has given way counts.
+            if backend.disk.is_some_and(|disk| disk.holds_cache) {
+                self.demanded_since.remove(&backend.id);
+            }
             let since = *self
                 .demanded_since
                 .entry(backend.id)
                 .or_insert_with(raft_time::monotonic);
-            let is_limited_by_disk = backend.capacity() != backend.quota;
-            if is_limited_by_disk && !capacity.is_measured_since(backend.id, since) {
+            if backend.is_limited_by_disk() && !capacity.is_measured_since(backend.id, since) {
                 unconfirmed.insert(backend.id);
             }
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -54,6 +55,9 @@ pub struct LocalNodeStatus {
     awaiting_restart: Mutex<Vec<String>>,
     logins: Mutex<BTreeMap<String, String>>,
     cache: Mutex<Option<CacheReport>>,
+    /// Identifies the file system on which the disk cache was last open.
+    cache_file_system: Mutex<Option<String>>,
+    is_cache_demanded: AtomicBool,
     /// What its jobs do.
     pub job_status: Arc<JobStatusRegistry>,
 }
@@ -80,6 +84,8 @@ impl LocalNodeStatus {
             awaiting_restart: Mutex::default(),
             logins: Mutex::default(),
             cache: Mutex::default(),
+            cache_file_system: Mutex::default(),
+            is_cache_demanded: AtomicBool::new(false),
             job_status: Arc::default(),
         }
     }
@@ -118,6 +124,31 @@ impl LocalNodeStatus {
     /// Sets [`About::cache`].
     pub fn set_cache(&self, cache: CacheReport) {
         *self.cache.lock() = Some(cache);
+    }
+
+    /// Records on which file system the disk cache was last open.
+    pub fn set_cache_file_system(&self, id: Option<String>) {
+        *self.cache_file_system.lock() = id;
+    }
+
+    /// Whether a write lacks space on the file system of the disk cache.
+    pub fn is_cache_demanded(&self) -> bool {
+        self.is_cache_demanded.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_cache_demanded(&self, is_demanded: bool) {
+        self.is_cache_demanded.store(is_demanded, Ordering::Relaxed);
+    }
+
+    /// Whether this node stores the objects of `backend` on the file system of its disk cache.
+    pub(crate) fn is_beside_cache(&self, backend: &str) -> bool {
+        let gauge = self.directories.lock().get(backend).cloned();
+        gauge.is_some_and(|gauge| self.shares_cache_file_system(&gauge))
+    }
+
+    fn shares_cache_file_system(&self, gauge: &DiskGauge) -> bool {
+        let id = gauge.file_system.lock().clone();
+        id.is_some() && id == *self.cache_file_system.lock()
     }
 
     pub fn set_awaiting_restart(&self, keys: Vec<String>) {
@@ -217,6 +248,11 @@ impl LocalNodeStatus {
     }
 
     fn disks(&self) -> BTreeMap<String, DiskSpace> {
+        let has_disk_cache = self
+            .cache
+            .lock()
+            .as_ref()
+            .is_some_and(|cache| cache.disk_bytes > 0);
         let mut disks = BTreeMap::new();
         for (name, gauge) in self.directories.lock().iter() {
             if let Some(space) = gauge.read(&self.reserve) {
@@ -230,6 +266,7 @@ impl LocalNodeStatus {
                         total: space.total,
                         deficit: deficit(&space),
                         lacks_inodes: space.lacks_inodes,
+                        holds_cache: has_disk_cache && self.shares_cache_file_system(gauge),
                     },
                 );
             }

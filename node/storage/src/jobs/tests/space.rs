@@ -35,6 +35,7 @@ fn report(world: &World, usable: &[u64]) {
                 preallocated: 0,
                 deficit: 0,
                 lacks_inodes: false,
+                holds_cache: false,
                 usable,
                 reserve: 1000,
                 total: usable.saturating_add(GIB),

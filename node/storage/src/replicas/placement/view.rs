@@ -94,6 +94,11 @@ impl BackendView {
         lower(self.quota, disk)
     }
 
+    /// Whether its disk limits its capacity, rather than its quota.
+    pub(crate) fn is_limited_by_disk(&self) -> bool {
+        self.capacity() != self.quota
+    }
+
     /// Whether at most `wanted` bytes, or 5 %, of the quota are left.
     pub fn is_near_quota(&self, wanted: u64) -> bool {
         let margin = self.quota.unwrap_or(0) / QUOTA_MARGIN;

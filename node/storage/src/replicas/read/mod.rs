@@ -5,7 +5,6 @@
 //! `verify` and `checked` check a whole replica, for scrubbing and repair.
 
 pub(super) mod cache;
-mod cache_files;
 pub(super) mod checked;
 pub(super) mod chunks;
 pub(super) mod hedge;

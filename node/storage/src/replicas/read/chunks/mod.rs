@@ -4,6 +4,7 @@
 //! the wrapped data key. A blob never changes, so no entry is ever stale. The reader verifies every entry, so a store
 //! need not be trusted.
 
+pub(in crate::replicas) mod disk;
 #[cfg(any(test, feature = "testing"))]
 pub(in crate::replicas) mod memory;
 pub(in crate::replicas) mod shared;
