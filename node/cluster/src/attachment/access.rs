@@ -290,6 +290,35 @@ impl BackendAccess {
 mod tests {
     use super::*;
 
+    #[test]
+    fn gateways_and_leaving_nodes_are_no_cache_homes() {
+        let file = node_config::Loader::new().text("test", "backends: [{name: memory, type: memory}]");
+        let mut access = BackendAccess::new(&file.load().unwrap().config).unwrap();
+        access.gateway_prefix = Some("gateway-".into());
+        for (name, vote, leaving, is_home) in [
+            ("node-1", VoteWish::Automatic, false, true),
+            ("node-1", VoteWish::Learner, false, true),
+            ("node-1", VoteWish::Automatic, true, false),
+            ("gateway-1", VoteWish::Learner, false, false),
+            ("gateway-1", VoteWish::Voter, false, true),
+        ] {
+            let node = NodeRecord {
+                name: name.parse().unwrap(),
+                disk: raft_types::DiskId([0; 16]),
+                registered: raft_types::MillisUtc(0),
+                boot: 0,
+                nonce: None,
+                session: None,
+                seen: None,
+                address: String::new(),
+                vote,
+                leaving,
+                replaced_by: None,
+            };
+            assert_eq!(access.is_cache_home(&node), is_home, "{node:?}");
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn handshakes_are_limited_per_node_with_a_bounded_wait() {
         let file = node_config::Loader::new().text("test", "backends: [{name: memory, type: memory}]");
