@@ -43,6 +43,9 @@ impl Context<'_> {
     pub(super) fn chunk_stores(&self, access: &BackendAccess) -> Result<ChunkStores, AssembleError> {
         let disk = Arc::new(DiskChunks::default());
         let local: Arc<dyn ChunkStore> = Arc::<DiskChunks>::clone(&disk);
+        #[cfg(test)]
+        let local = super::tests::chunk_stores::of_node(self.local.name.as_str())
+            .map_or(local, |double| double as Arc<dyn ChunkStore>);
         let shared = access.share_chunks(Arc::clone(&local), &self.metadata.local())?;
         Ok(ChunkStores { disk, local, shared })
     }

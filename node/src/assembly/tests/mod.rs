@@ -2,6 +2,7 @@
 
 mod adopting;
 mod attaching;
+pub(super) mod chunk_stores;
 #[cfg(debug_assertions)]
 mod combined;
 mod credentials;

@@ -75,6 +75,11 @@ fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
     } else {
         &[]
     };
+    let cached = if timed::is_cached(seed) {
+        timed::CACHE_ACTIONS
+    } else {
+        &[]
+    };
     let (basic, seed) = if seed & TIMED > 0 {
         (timed::ACTIONS, 0)
     } else {
@@ -101,6 +106,7 @@ fn actions_of(seed: u64) -> impl Iterator<Item = &'static Action> {
         .chain(sites)
         .chain(noisy)
         .chain(noisy_sites)
+        .chain(cached)
 }
 
 impl History {

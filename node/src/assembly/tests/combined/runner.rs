@@ -22,7 +22,7 @@ use super::past::PAST;
 use super::rollbacks::ROLLBACKS;
 use super::sim;
 use super::standby::STANDBY;
-use super::timed::{NOISY, PRICED, TIMED, has_second_site};
+use super::timed::{CACHED, NOISY, PRICED, TIMED, fills_cache, has_second_site};
 
 const SEED: &str = "HOLDFAST_SEED";
 const HISTORY: &str = "HOLDFAST_HISTORY";
@@ -170,6 +170,11 @@ fn variants(base: u64) -> Vec<u64> {
     }
     let priced = if base.is_multiple_of(5) { PRICED } else { 0 };
     let timed = base | TIMED | NOISY | priced;
+    let timed = if fills_cache(timed | CACHED) {
+        timed | CACHED
+    } else {
+        timed
+    };
     match setting("HOLDFAST_SIM_WORLDS").as_deref() {
         _ if is_on(REAL) => stepped,
         Some("stepped") => stepped,
@@ -245,7 +250,7 @@ pub(super) fn explore() {
     let replayed = number(SEED).filter(|_| is_single);
     let seeds = replayed
         .into_iter()
-        .chain(((first & !(TIMED | NOISY | PRICED))..).flat_map(variants));
+        .chain(((first & !(TIMED | NOISY | PRICED | CACHED))..).flat_map(variants));
     let seeds = Mutex::new(seeds.take(count as usize));
 
     let totals = Mutex::new(Totals::default());

@@ -6,8 +6,8 @@ use super::cluster::THREE_NODES;
 use super::history::History;
 use super::sim;
 use super::timed::{
-    TIMED, seed_for_all_tasks, seed_for_init_layout, seed_for_pair, seed_for_prices, seed_for_providers,
-    seed_for_rehearsals, seed_for_two_small_disks,
+    TIMED, seed_for_all_tasks, seed_for_cache, seed_for_init_layout, seed_for_pair, seed_for_prices,
+    seed_for_providers, seed_for_rehearsals, seed_for_two_small_disks,
 };
 use super::world::{OWNER, SECRET, World};
 
@@ -73,6 +73,20 @@ fn slow_extra_requests_keep_the_promises() {
     let report = History::parse(seed_for_providers(), steps).simulate();
     for step in steps.split(' ') {
         assert!(report.reached.contains(&format!("action {step}")), "{step}");
+    }
+}
+
+#[test]
+fn slow_reads_survive_a_damaged_or_dying_cache() {
+    let steps = "read_cached_object damage_cache kill_cache_home silence_cache_home transfer_in_parallel";
+    let report = History::parse(seed_for_cache(), steps).simulate();
+    for name in [
+        "cache hit through every node",
+        "damaged cache entry removed",
+        "read outlived a killed home",
+        "read outlived a silent home",
+    ] {
+        assert!(report.reached.contains(name), "{name}: {:?}", report.reached);
     }
 }
 

@@ -4,6 +4,7 @@
 //! [`promises`]. An action that does not apply to its world returns `None`.
 
 mod access;
+mod cache;
 mod churn;
 mod copies;
 mod corruption;
@@ -54,6 +55,8 @@ pub(super) const TIMED: u64 = 1 << 48;
 pub(super) const NOISY: u64 = 1 << 50;
 /// With [`TIMED`], the bit that gives the backends prices, and places replicas by them.
 pub(super) const PRICED: u64 = 1 << 52;
+/// With [`TIMED`], the bit that turns the read cache on, with a double of each node's disk tier.
+pub(super) const CACHED: u64 = 1 << 54;
 
 const SECOND: Duration = Duration::from_secs(1);
 const MIB: u64 = 1 << 20;
@@ -132,6 +135,14 @@ pub(super) const NOISY_SITE_ACTIONS: &[Action] = actions! {
     1 site_windows::switch_and_regain_window,
 };
 
+/// Further actions for seeds with the bit [`CACHED`].
+pub(super) const CACHE_ACTIONS: &[Action] = actions! {
+    2 cache::read_cached_object,
+    4 cache::damage_cache,
+    2 cache::kill_cache_home,
+    2 cache::silence_cache_home,
+};
+
 /// The checks and rare states that a long run should reach.
 pub(super) const REACHABLE: &[&str] = &[
     "unknown outcome",
@@ -171,6 +182,10 @@ pub(super) const REACHABLE: &[&str] = &[
     "kill at cp_p6",
     "kill at cp_r1",
     "kill at cp_g1",
+    "cache hit through every node",
+    "damaged cache entry removed",
+    "read outlived a killed home",
+    "read outlived a silent home",
     // A snapshot was built, and one was installed.
     "failpoint cp_s1",
     "failpoint cp_s1_install",
@@ -207,6 +222,27 @@ pub(super) fn is_noisy(seed: u64) -> bool {
 
 pub(super) fn has_second_site(seed: u64) -> bool {
     seed & TIMED > 0 && shape_of(seed).has_second_site
+}
+
+pub(super) fn is_cached(seed: u64) -> bool {
+    seed & TIMED > 0 && seed & CACHED > 0
+}
+
+/// Whether the world stores encrypted objects only at providers, as the disk tier of the cache requires.
+pub(super) fn fills_cache(seed: u64) -> bool {
+    let shape = shape_of(seed);
+    shape.disks == 0 && shape.encrypts
+}
+
+/// The first noisy seed of three nodes that share a cache, with no budget or second site.
+pub(super) fn seed_for_cache() -> u64 {
+    let fits = |seed: &u64| {
+        let shape = shape_of(*seed);
+        fills_cache(*seed) && shape.nodes == 3 && shape.is_roomy() && !shape.has_second_site
+    };
+    (TIMED + NOISY + CACHED..2 * TIMED + NOISY + CACHED)
+        .find(fits)
+        .unwrap()
 }
 
 /// The first seed of a single node with a site pair, or else with a bucket pair.
@@ -296,6 +332,9 @@ pub(super) fn configure(world: &mut World, seed: u64) {
     worlds::configure(world, is_noisy(seed));
     if seed & PRICED > 0 {
         prices::place_by_price(world);
+    }
+    if is_cached(seed) {
+        cache::enable(world);
     }
 }
 
