@@ -196,6 +196,27 @@ async fn snapshot_is_purged_and_copied() {
 }
 
 #[tokio::test]
+async fn purged_content_is_not_served_from_the_cache() {
+    let (world, admin) = with_objects(&["a"]).await;
+    set_window(&admin, 3_600_000).await;
+    world.cache_chunks();
+    for _ in 0..2 {
+        assert_eq!(world.get("a").await.unwrap(), bytes(1, 10));
+    }
+    assert_eq!(world.client_downloads().0, 1);
+
+    let lookups = world.chunks.lookups();
+    admin.purge_key(request(json!({"key": "a"}))).await.unwrap();
+    let read = world.get("a").await;
+    assert!(
+        matches!(read, Err(api_s3::port::Error::NoSuchKey { .. })),
+        "{read:?}"
+    );
+    assert_eq!(world.chunks.lookups(), lookups);
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn purge_of_one_version_spares_the_others() {
     let (world, admin) = with_objects(&["a"]).await;
     set_window(&admin, 3_600_000).await;

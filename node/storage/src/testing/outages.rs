@@ -67,6 +67,12 @@ impl World {
         });
     }
 
+    /// Makes every backend a provider, and turns on the chunk store.
+    pub fn cache_chunks(&self) {
+        self.price_egress();
+        self.chunks.reset(64 << 20);
+    }
+
     /// The gets and bytes that clients have been charged at all backends.
     pub fn client_downloads(&self) -> (u64, u64) {
         let accounts = self.attached.usage().accounts();

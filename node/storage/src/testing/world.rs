@@ -34,7 +34,7 @@ use crate::objects::{
     Access, AccessPolicy, BodyBudget, CreateBuckets, Gateway, GatewayParts, Granted, ObjectLimits,
     ReadGranted,
 };
-use crate::replicas::Attachment;
+use crate::replicas::{Attachment, MemoryChunks};
 use crate::replicas::{Backends, BlobReader, BlobWriter, DiscardQueue, EpochLimits, Epochs, ListedBackend};
 
 /// Name of the user who asks, and of its access key.
@@ -146,6 +146,8 @@ pub struct World {
     pub wire: Wire,
     pub backends: Vec<TestBackend>,
     pub attached: Arc<Backends>,
+    /// The chunk store of its reader, which is off until a test gives it a capacity.
+    pub chunks: Arc<MemoryChunks>,
     pub epochs: Arc<Epochs>,
     pub keys: Arc<BucketKeys>,
     pub gateway: Gateway,
@@ -309,6 +311,8 @@ impl World {
         let cache = options
             .cached
             .then(|| crate::replicas::ReadCache::new(1 << 20, 100_000));
+        let chunks = Arc::new(MemoryChunks::new(0));
+        let reader = reader.with_chunks(Arc::clone(&chunks) as _);
         let reader = Arc::new(reader.with_cache(cache).with_hedging(options.hedged));
         let granted = || Granted {
             revision: u64::MAX,
@@ -374,6 +378,7 @@ impl World {
             wire,
             backends,
             attached,
+            chunks,
             epochs,
             keys,
             gateway,

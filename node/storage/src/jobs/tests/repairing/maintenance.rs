@@ -92,6 +92,36 @@ async fn scrubbing_hands_damaged_replicas_to_repair() {
 }
 
 #[tokio::test]
+async fn scrubbing_and_repair_bypass_the_chunk_store() {
+    let mut world = world(2, 2).await;
+    world.change_policy(|policy| {
+        policy.maintenance.scrub = ScrubSettings {
+            interval: None,
+            batch_size: 10,
+            mode: ScrubMode::Full,
+        }
+    });
+    let blob = put(&world, "cached", 1_000).await;
+    put(&world, "unread", 1_000).await;
+    world.cache_chunks();
+    world.get("cached").await.unwrap();
+    let damaged = key_on(&world, blob, 1);
+    flip(&world, blob, 1);
+    let jobs = Jobs::start(world.take_jobs());
+    run(&world, JobId::Scrub).await;
+    until("the repair", || async {
+        let is_replaced = !world.attempts_on(1).contains(&damaged) && present(&world, blob) == [0, 1];
+        is_replaced
+            .then_some(())
+            .ok_or_else(|| format!("{:?}", world.blob(blob)))
+    })
+    .await;
+    jobs.stop().await;
+    assert_eq!((world.chunks.lookups(), world.chunks.entries().len()), (1, 1));
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn a_cordoned_backend_keeps_its_replicas_and_gets_no_new_ones() {
     let world = world(2, 1).await;
     let before = put(&world, "before", 100).await;

@@ -2,6 +2,7 @@
 
 mod acceleration;
 mod budgets;
+mod chunks;
 mod failover;
 mod late;
 mod paced;

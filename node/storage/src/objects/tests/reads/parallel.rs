@@ -19,7 +19,7 @@ use super::paced::{CHUNK_TIME, Paced, Traffic};
 use super::*;
 use crate::objects::BodyBudget;
 use crate::objects::tests::compression;
-use crate::replicas::AttachedBackend;
+use crate::replicas::{AttachedBackend, ChunkStore};
 use crate::testing::counters::Counters;
 use crate::testing::log;
 
@@ -665,5 +665,33 @@ async fn a_smaller_window_is_no_refusal() {
     let _recording = counters.record();
     assert_eq!(rig.read(0..LENGTH).await.gets, 11);
     assert_eq!(counters.get(names::EXTRA_REFUSALS, &[]), 0);
+    rig.world.shutdown().await;
+}
+
+#[tokio::test]
+async fn parallel_ranges_fill_the_chunk_store_and_resume_at_a_miss() {
+    let rig = Rig::new(Options::default()).await;
+    let uncached = rig.read(0..LENGTH).await;
+    rig.world.chunks.reset(64 << 20);
+    let cold = rig.read(0..LENGTH).await;
+    assert_eq!((cold.gets, cold.requested), (uncached.gets, uncached.requested));
+    assert!(cold.most_open >= 4, "{cold:?}");
+    assert_eq!(rig.read(0..LENGTH).await.gets, 0);
+
+    // The first get covers two ranges from the miss, and the later ranges are cached.
+    let blob = rig.world.blobs_of("k")[0];
+    rig.world.chunks.remove(blob, 16 * UNIT / CHUNK);
+    let one_hole = rig.read(0..LENGTH).await;
+    assert_eq!((one_hole.gets, one_hole.requested / UNIT), (1, 8));
+
+    for number in (1..LENGTH / CHUNK).step_by(2) {
+        rig.world.chunks.remove(blob, number);
+    }
+    let holes = rig.read(0..LENGTH).await;
+    assert!(
+        holes.gets <= cold.gets && holes.requested < cold.requested,
+        "{holes:?}"
+    );
+    assert!(holes.most_open >= 4, "{holes:?}");
     rig.world.shutdown().await;
 }

@@ -9,6 +9,7 @@ use raft_types::records::Counts;
 
 use super::*;
 use crate::objects::BodyBudget;
+use crate::replicas::ReadCache;
 use crate::testing::counters::Counters;
 use crate::testing::{log, until};
 
@@ -396,6 +397,19 @@ async fn cached_blocks_serve_any_range_that_they_cover() {
     let inside = BLOCK + 5_000..BLOCK + 9_000;
     let across = 2 * BLOCK - 1..3 * BLOCK + 1;
     assert_eq!(fixture.read([inside, across]).await.get, 0);
+    fixture.world.finish().await;
+}
+
+#[tokio::test]
+async fn blocks_fill_the_chunk_store_beside_a_memory_tier_for_shorter_reads() {
+    let fixture = Fixture::new(4).await;
+    let reader = &fixture.world.gateway.parts.reader;
+    reader.set_cache(Some(ReadCache::new(1 << 20, 2 * STEP)));
+    fixture.world.chunks.reset(64 << 20);
+    assert_eq!(fixture.read(scan(0, 32)).await.get, 2 + 4);
+    reader.set_cache(None);
+    assert_eq!(fixture.read(scan(0, 32)).await.get, 0);
+    assert_eq!(fixture.read(std::iter::once(0..4 * BLOCK)).await.get, 0);
     fixture.world.finish().await;
 }
 

@@ -114,14 +114,14 @@ async fn a_lock_clock_that_started_ahead_ends_no_retention() {
     bypass.ask(&house).await.expect(204);
 }
 
-fn with_key(ask: Ask, prefix: &str, key: u8) -> Ask {
+pub(super) fn with_key(ask: Ask, prefix: &str, key: u8) -> Ask {
     let name = |suffix| format!("x-amz-{prefix}server-side-encryption-customer-{suffix}");
     ask.header(&name("algorithm"), "AES256")
         .header(&name("key"), STANDARD.encode([key; 32]))
         .header(&name("key-md5"), STANDARD.encode(Md5::digest([key; 32])))
 }
 
-async fn over_tls(house: &House, ask: Ask) -> Answer {
+pub(super) async fn over_tls(house: &House, ask: Ask) -> Answer {
     let mut request = ask.sign(ALICE).request;
     request.extensions_mut().insert(Connection {
         address: None,

@@ -22,7 +22,7 @@ const SPELLINGS: [&str; 4] = [
 ];
 
 /// Alice has grants on `red` and `blue`, but not on `foreign`.
-async fn with_keys() -> House {
+pub(super) async fn with_keys() -> House {
     let mut config = config();
     config.encryption = ServerSideEncryption::Always;
     let house = House::with(config);
@@ -39,7 +39,7 @@ async fn with_keys() -> House {
     house
 }
 
-fn under(id: &str, ask: Ask) -> Ask {
+pub(super) fn under(id: &str, ask: Ask) -> Ask {
     ask.header(SSE, "aws:kms").header(KEY_ID, id)
 }
 

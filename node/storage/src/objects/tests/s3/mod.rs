@@ -5,6 +5,7 @@ mod aliases;
 mod attributes;
 mod browsers;
 mod buckets;
+mod cache;
 mod conditions;
 mod configuration;
 mod copying;

@@ -23,6 +23,7 @@ struct Entries {
     bytes: u64,
     capacity: u64,
     lookups: u64,
+    most_per_lookup: Option<usize>,
 }
 
 impl MemoryChunks {
@@ -40,6 +41,11 @@ impl MemoryChunks {
             capacity,
             ..Entries::default()
         };
+    }
+
+    /// Lets each lookup return at most `chunks` chunks, until the next reset.
+    pub fn limit_lookups(&self, chunks: usize) {
+        self.0.lock().most_per_lookup = Some(chunks);
     }
 
     /// Every entry as blob, chunk number and bytes, sorted.
@@ -70,6 +76,7 @@ impl ChunkStore for MemoryChunks {
     fn get(&self, blob: BlobId, numbers: Range<u64>) -> BoxFuture<'_, Vec<Bytes>> {
         let mut entries = self.0.lock();
         entries.lookups += 1;
+        let numbers = numbers.take(entries.most_per_lookup.unwrap_or(usize::MAX));
         let found = numbers.map_while(|number| entries.chunks.get(&(blob, number)).cloned());
         std::future::ready(found.collect::<Vec<Bytes>>()).boxed()
     }
