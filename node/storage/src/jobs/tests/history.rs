@@ -17,10 +17,11 @@ use raft_types::records::ReplicaState;
 use raft_types::{BucketId, Command, Outcome};
 use tokio::sync::watch;
 
+use crate::disk_gauge::file_system_id;
 use crate::jobs::JobTimes;
 use crate::jobs::history::History;
 use crate::jobs::scheduling::runner::{Job, JobContext};
-use crate::node_report::{About, DiskSpace, SpaceDemand};
+use crate::node_report::{About, CacheReport, DiskSpace, SpaceDemand};
 use crate::objects::BodyBudget;
 use crate::testing::{Options, TestBody, World, bytes, hit_limit};
 
@@ -313,6 +314,78 @@ async fn versions_after_measurement(usable: u64, deficit: u64) -> u64 {
 #[tokio::test]
 async fn eviction_needs_a_new_measurement_of_the_shortage() {
     assert_eq!(Box::pin(versions_after_measurement(15_000, 0)).await, 3);
+}
+
+#[tokio::test]
+async fn slow_history_stays_until_the_cache_has_given_way() {
+    let world = with_history(Options::default(), 3).await;
+    let name = world.attached.policy().backends[0].name.to_string();
+    let report = |holds_cache| {
+        let disk = DiskSpace {
+            reserve: 1_000_000,
+            holds_cache,
+            ..DiskSpace::default()
+        };
+        let node = About {
+            disks: [(name.clone(), disk)].into(),
+            ..About::default()
+        };
+        world.jobs.shared.follow_load(&[node]).unwrap();
+    };
+    report(true);
+    demand(&world, bucket(&world), 1_000);
+    let mut job = History::default();
+    run(&world, &mut job).await;
+    for (holds_cache, versions) in [(true, 3), (false, 2)] {
+        tokio::time::sleep(Duration::from_millis(2_100)).await;
+        report(holds_cache);
+        job.skip_rest();
+        run(&world, &mut job).await;
+        assert_eq!(record(&world, bucket(&world)).versions, versions);
+    }
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_demand_on_its_disk_makes_the_cache_give_way() {
+    let world = with_history(Options::default(), 1).await;
+    let shared = &world.jobs.shared;
+    let status = &shared.local_status;
+    let name = world.attached.policy().backends[0].name.to_string();
+    let folder = tempfile::tempdir().unwrap();
+    status.watch_disks(None, [(name.clone(), folder.path().to_owned())].into());
+    status.set_cache_file_system(file_system_id(folder.path()));
+    status.set_cache(CacheReport {
+        disk_bytes: 1,
+        ..CacheReport::default()
+    });
+    // The disk is measured in the background.
+    let is_reported = || {
+        status
+            .describe(0, 0)
+            .disks
+            .get(&name)
+            .is_some_and(|disk| disk.holds_cache)
+    };
+    for _ in 0..1000 {
+        if is_reported() {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    assert!(is_reported());
+    let is_demanded = || {
+        shared.follow_demands(&[]).unwrap();
+        status.is_cache_demanded()
+    };
+
+    report_disk(&world, 0, 0);
+    assert!(!is_demanded());
+    demand(&world, bucket(&world), 1_000);
+    assert!(is_demanded());
+    status.set_cache_file_system(Some("another".to_owned()));
+    assert!(!is_demanded() && !is_reported());
+    world.shutdown().await;
 }
 
 #[tokio::test]

@@ -4,13 +4,13 @@
 //! keeper has closed it: for another size, for lack of space, or after an error. While it is off, every lookup is a miss.
 
 mod entry;
+#[cfg(test)]
+mod file_tests;
 mod files;
 mod keeper;
 mod picker;
 mod queue;
 mod sizes;
-#[cfg(test)]
-mod tests;
 mod tier;
 mod worker;
 

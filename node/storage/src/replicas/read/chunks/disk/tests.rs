@@ -1,1 +1,0 @@
-//! The disk tier with real files.
