@@ -21,8 +21,8 @@ section! {
         /// `true` gives this node a cache whatever `size` is, and `false` none. If it is not given, `size` decides.
         pub enabled: bool = key(Form::Flag).default("false").local();
         /// Memory for cached data. Entries that are being fetched or sent may take half as much again.
-        /// The default shrinks with less than 512 MiB of memory. Without `enabled`, it is a sixteenth of the node's
-        /// memory, at most 64 MiB.
+        /// The default shrinks with less than 512 MiB of memory. Without `enabled`, it is 1/64 of the node's
+        /// memory, at most 16 MiB.
         pub max_size: u64 = key(ANY_SIZE).default("256MiB").local();
         /// The largest object or range that is cached in memory; at most a quarter of `max_size` applies. Without
         /// `enabled`, the default is 256 KiB.
