@@ -2,6 +2,8 @@
 
 import json
 import re
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
 
 import pytest
 from browser import expect
@@ -150,10 +152,38 @@ def test_set_cache_size(ui, cluster):
     assert ui.post("cache-size", size="1MiB", seen="*").status == 400
 
 
+def test_set_up_alerts(ui, cluster):
+    requests = []
+
+    class Receiver(BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            requests.append(f"{self.command} {self.path}")
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(b"<b>OK</b>")
+
+        do_POST = do_GET
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as server:
+        Thread(target=server.serve_forever, daemon=True).start()
+        origin = f"http://127.0.0.1:{server.server_port}"
+        ui.open("settings")
+        ui.act("Set up alerts", "<b>OK</b>", fields={"url": f"{origin}/canary", "heartbeat": f"{origin}/ping/canary"})
+        assert requests[:2] == ["POST /canary", "GET /ping/canary"]
+        ui.open("settings")
+        ui.check()
+        assert origin in ui.page.content() and "canary" not in ui.page.content()
+        ui.act("Turn off", "Alerts are off", fields={})
+        assert cluster.admin("cluster", "alerts")["address"] is None
+        server.shutdown()
+
+
 def test_changes_need_an_admin(visit, cluster):
     operator = visit(cluster.user(unique("operator"), "--role", "operator"))
     expect(operator.page.get_by_role("button", name="Invite a node")).to_have_count(0)
-    for action in ["invite-node", "revoke-invitation", "add-backend", "edit-backend", "cache-size"]:
+    for action in ["invite-node", "revoke-invitation", "add-backend", "edit-backend", "cache-size", "set-alerts",
+                   "remove-alerts"]:
         assert operator.post(action, lifetime="1h").status == 403, action
     operator.open("jobs")
     decryption = operator.page.get_by_role("row").filter(has_text="decrypt-existing")

@@ -1,6 +1,7 @@
 //! Admin requests against a single node, and status reports for multiple nodes.
 
 mod accounts;
+mod alerts;
 mod backend_edits;
 mod buckets;
 mod budgets;

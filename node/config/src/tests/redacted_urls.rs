@@ -7,6 +7,7 @@ use crate::load::revision::SettingsFile;
 const SETTINGS: &str = "
 backends:
   - {name: cloud, endpoint: 'https://s3.test/canary', bucket: b, access_key_id: ID, secret_access_key: provider-secret}
+alerts: {url: 'https://hooks.test/canary-4', heartbeat_url: 'https://hooks.test/canary-5'}
 notifications:
   endpoints:
     - {url: 'https://hooks.test/canary-1', events: ['*'], secret: first}
@@ -34,6 +35,7 @@ encryption: {enabled: true, vault: {address: 'https://vault.test/canary', token:
         format!("{:?}", current().changes_to(&rotated).unwrap()),
         format!("{:?}", current().changes_to(&removed).unwrap()),
         format!("{:?}", current().automation),
+        format!("{:?}", current().alerts),
     ] {
         assert!(text.contains("https://hooks.test"), "{text}");
         assert!(!text.contains("canary"), "{text}");

@@ -107,6 +107,7 @@ fn a_missing_feature_level_names_the_key() {
             "buckets[0].quota_bytes",
         ),
         ("history: {window: 1h}", 5, "history.window"),
+        ("alerts: {url: 'https://hook.invalid/x'}", 10, "alerts.url"),
         (
             "notifications: {max_backlog: 64MiB}",
             10,

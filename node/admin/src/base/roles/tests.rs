@@ -136,6 +136,24 @@ fn access_keys_can_only_view_a_site_pair() {
 }
 
 #[test]
+fn only_admins_choose_where_alerts_go() {
+    for (call, least) in [
+        (AdminCall::GetAlerts, 0),
+        (AdminCall::TestAlerts, 1),
+        (AdminCall::SetAlerts, 2),
+        (AdminCall::RemoveAlerts, 2),
+    ] {
+        for (rank, role) in [AdminRole::Viewer, AdminRole::Operator, AdminRole::Admin]
+            .into_iter()
+            .enumerate()
+        {
+            let refusal = call.permission().decide(&of_key("ann", role, None), || false);
+            assert_eq!(refusal.is_none(), rank >= least, "{call:?} as {role:?}");
+        }
+    }
+}
+
+#[test]
 fn markers_in_a_name_change_nothing() {
     let viewer = decisions(&of_key("ann", AdminRole::Viewer, None));
     for name in [

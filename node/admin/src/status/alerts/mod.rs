@@ -4,6 +4,8 @@
 //! delivery, so the next leader may repeat a message but loses none. Without a leader nothing can be recorded, so each
 //! node announces that one problem itself, from memory.
 
+#[cfg(test)]
+mod tests;
 mod tracker;
 
 use std::future::pending;

@@ -4,6 +4,7 @@
 //! [`promises`]. An action that does not apply to its world returns `None`.
 
 mod access;
+mod alerts;
 mod cache;
 mod churn;
 mod copies;
