@@ -1,4 +1,4 @@
-# Example Prometheus configuration for the cluster in deploy/three-nodes. See docs/guides/monitoring.md#set-up-alerts.
+# Example Prometheus configuration for the cluster in deploy/three-nodes. See docs/guides/monitoring.md#set-up-prometheus.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

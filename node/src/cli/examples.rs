@@ -101,6 +101,11 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
         "hook --type webhook --bucket photos \\\n    --endpoint https://example.com/events --secret-file signing.key",
     ),
     (
+        "admin cluster alerts set",
+        "Send problems to Slack, and a heartbeat to healthchecks.io",
+        "https://hooks.slack.com/services/T0/B0/TOKEN \\\n    --heartbeat https://hc-ping.com/UUID",
+    ),
+    (
         "admin cluster upgrade",
         "Check whether a node blocks the upgrade",
         "",
