@@ -7,7 +7,7 @@ use std::time::Duration;
 use aws_lc_rs::hmac;
 use bytes::Bytes;
 use cluster_tests::admin::admin_at;
-use cluster_tests::{Cluster, wait};
+use cluster_tests::{Cluster, Store, wait};
 use http::{Method, Request, Response};
 use http_body_util::{BodyExt as _, Empty};
 use hyper::body::Incoming;
@@ -134,5 +134,35 @@ async fn events_and_rules_survive_the_loss_of_the_leader() {
     assert_eq!(client.list("bucket").await, ["kept"]);
     cluster.node_mut(leader).run();
     cluster.node_mut(leader).ready().await;
+    cluster.assert_no_orphans().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outage_on_three_nodes_is_one_pair_of_circuit_events() {
+    let (hook, url) = receiver().await;
+    hook.is_up.store(true, Ordering::SeqCst);
+    let far = Store::s3("far");
+    let near = Store::fs("near");
+    let settings = format!(
+        "notifications: {{endpoints: [{{url: '{url}', events: ['backend.*'], secret: shared}}]}}\n\
+         backend_circuit_breaker: {{failure_threshold: 1, open_timeout: 200ms}}\n\
+         replication: {{factor: 2}}\n"
+    );
+    let cluster = Cluster::start_over(3, &[&far, &near], &settings).await;
+    let follower = cluster.client((cluster.leader().await + 1) % 3);
+    follower.put("/bucket", "").await.expect(200);
+    follower.put("/bucket/before", "before").await.expect(200);
+    let received = || -> Vec<Value> {
+        let events = hook.events.lock().unwrap();
+        let of_far = events.iter().filter(|event| event["subject"] == "far");
+        of_far.map(|event| event["type"].clone()).collect()
+    };
+
+    far.down();
+    follower.put("/bucket/during", vec![7; 3 << 20]).await.expect(200);
+    wait::until_true("the first event", TIMEOUT, || !received().is_empty()).await;
+    far.up();
+    wait::until_true("the second event", TIMEOUT, || received().len() > 1).await;
+    assert_eq!(received(), ["backend.circuit.opened", "backend.circuit.closed"]);
     cluster.assert_no_orphans().await;
 }
