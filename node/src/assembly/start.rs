@@ -49,7 +49,9 @@ impl Assemble for NodeAssembly {
     type S3 = S3Service<Gateway>;
 
     async fn assemble(self, config: Config) -> Result<Assembled<Self::S3>, AssembleError> {
-        let (s3, lifecycle) = self.start(config).await.map_err(fatal_startup::classify)?;
+        let (s3, lifecycle) = Box::pin(self.start(config))
+            .await
+            .map_err(fatal_startup::classify)?;
         Ok(Assembled { s3, lifecycle })
     }
 }
