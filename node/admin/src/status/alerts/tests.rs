@@ -209,6 +209,20 @@ fn unknown_is_not_ended() {
 }
 
 #[test]
+fn bucket_beyond_the_listed_ones_has_not_ended() {
+    let code = Code::BucketQuotaNearlyFull;
+    let buckets = Vec::from_iter((0..=20).map(|number| general(code).about(&format!("b{number}"))));
+    let mut leader = Leader::new();
+    leader.assess(5, &buckets[20..]);
+    assert!(
+        !leader
+            .assess(50, &buckets[..20])
+            .contains(&AlertKind::Ended(code))
+    );
+    assert_eq!(leader.assess(20, &buckets[..19]), [AlertKind::Ended(code)]);
+}
+
+#[test]
 fn a_new_leader_repeats_no_recorded_message_and_sends_the_end() {
     let mut leader = Leader::new();
     let failing = [provider("east", "a")];

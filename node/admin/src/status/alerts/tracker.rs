@@ -17,6 +17,8 @@ use node_storage::targets::alerts::{AlertKind, AlertMessage};
 use raft_types::limits::JOB_FIELD;
 use tokio::time::Instant;
 
+use crate::status::health::quotas;
+
 /// How long a finding must last before it is announced.
 const START_AFTER: Duration = Duration::from_mins(1);
 /// How long it must be absent before its end is announced. A finding that returns sooner causes no message.
@@ -39,6 +41,7 @@ impl Observation {
     fn may_hide(&self, key: &AlertKey) -> bool {
         let blinding = [Code::CheckFailed, Code::ReplicasUncounted];
         blinding.into_iter().any(|code| self.has(code))
+            || quotas::is_cut_short(key.code, &self.findings)
             || key
                 .node
                 .as_ref()

@@ -10,7 +10,7 @@ mod lifecycle;
 mod notes;
 mod overdue;
 mod policies;
-mod quotas;
+pub(super) mod quotas;
 mod rechecks;
 mod removed;
 mod repair_cost;

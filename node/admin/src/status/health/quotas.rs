@@ -1,7 +1,7 @@
 //! Notes on quotas that are nearly full.
 
 use node_common::QuotaUse;
-use node_common::findings::Code;
+use node_common::findings::{Code, Finding};
 use raft_machine::Fault;
 use raft_types::BackendName;
 use raft_types::records::BackendState;
@@ -62,6 +62,12 @@ impl Findings<'_> {
         }
         Ok(())
     }
+}
+
+/// Whether there may be more findings of this code than are listed.
+pub(crate) fn is_cut_short(code: Code, findings: &[Finding]) -> bool {
+    matches!(code, Code::BucketQuotaNearlyFull | Code::UserQuotaNearlyFull)
+        && findings.iter().filter(|finding| finding.code == code).count() >= MAX_NOTES
 }
 
 fn nearly_full<T>(quotas: Vec<(T, QuotaUse)>) -> impl Iterator<Item = (T, QuotaUse)> {
