@@ -71,7 +71,7 @@ impl Context<'_> {
         let mut task = KeepCache {
             config: config.clone(),
             memory_bytes: Sizes::of(self.local).read_cache,
-            may_use_disk: config.dir.is_some() || self.local.gateway_prefix().is_none(),
+            may_use_disk: config.dir.is_some() || !self.local.is_gateway(),
             is_on: false,
             keeper,
             stores: stores.clone(),

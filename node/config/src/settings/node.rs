@@ -92,6 +92,12 @@ impl NodeConfig {
         self.cluster.as_ref()?.gateway_prefix.as_deref()
     }
 
+    /// Whether this node is a gateway. The other nodes have `cluster.gateway_prefix` too.
+    pub fn is_gateway(&self) -> bool {
+        self.gateway_prefix()
+            .is_some_and(|prefix| self.name.as_str().starts_with(prefix))
+    }
+
     /// Whether there is a key to encrypt with.
     pub fn has_master_key(&self) -> bool {
         self.master_key.is_some() || self.vault.is_some()

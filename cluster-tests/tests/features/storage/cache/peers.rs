@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_tests::{Cluster, Store, wait};
 
-use super::{Object, PAGE, SMALLEST, STREAMED, run_with_cache};
+use super::{Object, PAGE, SMALLEST, STREAMED, run_with_cache, until_disk_tiers};
 
 const NODES: usize = 3;
 /// Far above a miss on a busy machine, and below the time in which a connection to a hung peer fails.
@@ -98,6 +98,20 @@ async fn slow_a_hung_or_killed_home_is_a_miss() {
         }
     }
     cluster.assert_running();
+    cluster.assert_no_orphans().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_prefix_leaves_the_other_nodes_their_disk_tiers() {
+    let store = Store::s3("far");
+    let mut cluster = Cluster::prepare_over(NODES, &[&store], SMALLEST).await;
+    for node in 0..NODES {
+        cluster
+            .node(node)
+            .configure("  peer_addr:", "  gateway_prefix: gateway-\n  peer_addr:");
+    }
+    cluster.run_all().await;
+    until_disk_tiers(cluster.node(0).data_dir(), NODES, |bytes| bytes > 0).await;
     cluster.assert_no_orphans().await;
 }
 

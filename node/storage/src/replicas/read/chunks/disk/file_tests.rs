@@ -15,7 +15,7 @@ use raft_types::BlobId;
 use tokio::time::{sleep, timeout};
 
 use super::entry::ChunkKey;
-use super::files::{DATA_FILE_PREFIX, LOCK_FILE};
+use super::files::{CacheDirectory, DATA_FILE_PREFIX, LOCK_FILE};
 use super::queue::WriteQueue;
 use super::{CacheMemory, ChunkStore, DiskChunks, DiskKeeper, sizes};
 use crate::replicas::max_headroom;
@@ -206,11 +206,29 @@ async fn the_default_size_is_stable_across_starts() {
     node.put(BLOB, 0..1);
     node.chunks.close().await;
 
-    // This start would compute a larger one.
-    let node = Node::start(folder.path(), CacheSize::Auto).await;
+    // This start would compute twice the size.
+    let node = Node::with_memory(folder.path(), CacheSize::Auto, 16 * MIB).await;
     assert_eq!(node.chunks.capacity(), 32 * MIB);
     assert_eq!(node.found(BLOB, 0..1).await, 1);
     node.chunks.close().await;
+
+    // More than four times the size is worth an empty cache.
+    let node = Node::with_memory(folder.path(), CacheSize::Auto, 40 * MIB).await;
+    assert_eq!(node.chunks.capacity(), 160 * MIB);
+    node.chunks.close().await;
+}
+
+#[tokio::test]
+async fn a_default_size_that_no_longer_fits_is_computed_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Node::start(folder.path(), CacheSize::Auto).await;
+    node.reserve.set(Some(u64::MAX));
+    for _ in 0..2 {
+        node.retry(CacheSize::Auto, false).await;
+        assert_eq!(node.chunks.capacity(), 0);
+    }
+    let directory = CacheDirectory::lock(folder.path()).unwrap();
+    assert_eq!(directory.default_size(), None);
 }
 
 #[test]

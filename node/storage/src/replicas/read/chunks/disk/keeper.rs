@@ -160,6 +160,7 @@ impl Site {
     /// entries, unless the disk can spare `factor` times that size.
     fn claim(&self, size: Option<u64>, factor: u64) -> io::Result<(CacheDirectory, u64)> {
         let directory = CacheDirectory::lock(&self.path)?;
+        let is_default = size.is_none();
         let wanted = match size {
             Some(size) => {
                 directory.set_default_size(None)?;
@@ -174,14 +175,21 @@ impl Site {
             let spare = sizes::spare(&space);
             if spare == 0 || spare + directory.allocated()? < wanted.saturating_mul(factor) {
                 directory.delete_entries()?;
+                // The next attempt computes one that fits.
+                if is_default {
+                    directory.set_default_size(None)?;
+                }
                 return Err(io::ErrorKind::StorageFull.into());
             }
         }
         Ok((directory, size))
     }
 
+    /// The stored default size, unless it was computed on a much fuller disk or for much less memory.
     fn default_size(&self, directory: &CacheDirectory) -> io::Result<u64> {
-        let allowed = MIN_SIZE..=self.memory.max_default_size();
+        let space = self.reserve.measure(&self.path)?;
+        let least = self.memory.default_size(&space).unwrap_or(0) / 4;
+        let allowed = least.max(MIN_SIZE)..=self.memory.max_default_size();
         if let Some(size) = directory.default_size().filter(|size| allowed.contains(size)) {
             return Ok(size);
         }

@@ -15,7 +15,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use node_backend::space::Reserve;
 use node_common::names;
 use raft_types::BlobId;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::entry::{ChunkKey, PaddedChunk};
@@ -24,7 +24,7 @@ use super::picker::ProbationFifo;
 use super::queue::{Pending, WriteQueue};
 use super::sizes::{self, WRITE_BUFFER};
 
-/// The lookups that run at once, and the reads of each. Together they bound the read buffers.
+/// The lookups that read at once, and the reads of each. Together they bound the read buffers.
 const LOOKUPS: usize = 16;
 const READS_PER_LOOKUP: usize = 4;
 const IO_THREADS: usize = 8;
@@ -113,21 +113,33 @@ impl Worker {
     }
 
     async fn answer_all(&self, foyer: &Foyer, mut lookups: mpsc::Receiver<Lookup>) -> io::Result<()> {
+        let turns = Semaphore::new(LOOKUPS);
         stream::poll_fn(|context| lookups.poll_recv(context))
             .map(Ok)
-            .try_for_each_concurrent(LOOKUPS, |lookup| self.answer(foyer, lookup))
+            .try_for_each_concurrent(None, |lookup| self.answer(foyer, &turns, lookup))
             .await
     }
 
-    async fn answer(&self, foyer: &Foyer, lookup: Lookup) -> io::Result<()> {
-        let Lookup { blob, numbers, reply } = lookup;
-        if reply.is_closed() {
+    async fn answer(&self, foyer: &Foyer, turns: &Semaphore, lookup: Lookup) -> io::Result<()> {
+        let Lookup {
+            blob,
+            numbers,
+            mut reply,
+        } = lookup;
+        // The index is in memory, so nothing is read beyond the first missing chunk.
+        let keys: Vec<ChunkKey> = numbers
+            .map(|number| ChunkKey { blob, number })
+            .take_while(|key| self.queue.pending(*key).is_some() || foyer.storage().may_contains(key))
+            .collect();
+        // Dropping the reply is a miss, which therefore never waits for the disk.
+        if keys.is_empty() {
             return Ok(());
         }
-        // The index is in memory, so nothing is read beyond the first missing chunk.
-        let keys = numbers
-            .map(|number| ChunkKey { blob, number })
-            .take_while(|key| self.queue.pending(*key).is_some() || foyer.storage().may_contains(key));
+        let _turn = tokio::select! {
+            biased;
+            () = reply.closed() => return Ok(()),
+            turn = turns.acquire() => turn,
+        };
         let reads = stream::iter(keys).map(|key| self.read(foyer, key));
         let mut reads = pin!(reads.buffered(READS_PER_LOOKUP));
         let mut chunks = Vec::new();
