@@ -181,3 +181,10 @@ fn slow_five_nodes_keep_the_promises() {
     let steps = "kill_node cut_off_node put_and_read replace_node run_maintenance";
     History::parse(seed_for_all_tasks(5), steps).simulate();
 }
+
+#[test]
+fn slow_a_full_provider_takes_writes_once_the_cold_start_wait_is_ended() {
+    let steps = "undelete_bucket:52419 flood:55637 put_and_read:24041 pass_hours:65341 make_links_lossy:9857 \
+        put_and_read:10724 keep_snapshot:30518 crash_in_due_job:5977 test_survival:4711 put_and_read:25029";
+    History::parse(1_407_375_156_755_601, steps).simulate();
+}

@@ -148,6 +148,7 @@ pub(super) const CACHE_ACTIONS: &[Action] = actions! {
 pub(super) const REACHABLE: &[&str] = &[
     "unknown outcome",
     "write retried",
+    "cold start wait ended for a write",
     "abstaining node",
     "write during a fault",
     "kept version read",

@@ -111,6 +111,22 @@ pub(super) fn retry<T>(
     }
 }
 
+/// Retries a change. The wait after a cold start outlasts a client's patience, so if the change needs space that this
+/// wait holds, an operator ends it as the refusal advises. The change must then succeed.
+fn retry_change(
+    world: &mut World,
+    mut probe: impl FnMut(&mut World) -> Option<Response>,
+) -> Option<Response> {
+    let response = retry(world, PATIENCE, &mut probe);
+    let last = world.timed.responses.back();
+    if response.is_some() || !last.is_some_and(|text| text.contains("deletions wait after a cold start")) {
+        return response;
+    }
+    sim::reach("cold start wait ended for a write");
+    require(world, "jobs held --resume deletions --yes");
+    retry(world, PATIENCE, probe)
+}
+
 pub(super) fn any_node(world: &mut World) -> Option<usize> {
     let nodes = serving_nodes(world);
     world.rng.choice(nodes)
@@ -150,7 +166,7 @@ pub(super) fn anonymous_status(world: &mut World, target: &str) -> Option<u16> {
 /// Retries a change that must succeed, and that the oracle does not follow.
 pub(super) fn insist(world: &mut World, line: &str, headers: Headers<'_>, body: &[u8]) -> Response {
     let mut attempts = 0;
-    let response = retry(world, PATIENCE, |world| {
+    let response = retry_change(world, |world| {
         attempts += 1;
         send(world, line, headers, body)
     });
@@ -166,7 +182,7 @@ pub(super) fn insist(world: &mut World, line: &str, headers: Headers<'_>, body: 
 /// Retries a PUT or, without a body, a DELETE, which must succeed.
 pub(super) fn write(world: &mut World, target: &str, headers: Headers<'_>, body: Option<&[u8]>) -> Response {
     let line = write_line(target, body);
-    let response = retry(world, PATIENCE, |world| {
+    let response = retry_change(world, |world| {
         world.timed.oracle.begin_write(target, body);
         let response = send(world, &line, headers, body.unwrap_or_default());
         if response.is_none() {
