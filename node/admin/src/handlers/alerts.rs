@@ -43,6 +43,12 @@ impl AdminService {
             ))
         })?;
         Box::pin(self.commit_alerts(admin, &seen, &new)).await?;
+        node_cluster::warnings::add(
+            new.warnings
+                .iter()
+                .filter(|warning| warning.starts_with("alerts."))
+                .cloned(),
+        );
         Ok(setup)
     }
 

@@ -90,7 +90,12 @@ async fn set_tests_both_urls_and_shows_only_their_origins() {
     let url = format!("{origin}/ok/canary$1");
     let heartbeat = format!("{origin}/ping/canary?status=up");
     let both = change(Some(&url), Some("slack"), Some(&heartbeat));
-    let setup = set(&admin, both.clone()).await.unwrap();
+    let (setup, warnings) = collect(set(&admin, both.clone())).await;
+    let setup = setup.unwrap();
+    let plain = warnings
+        .iter()
+        .filter(|warning| warning.contains("without encryption"));
+    assert_eq!(plain.count(), 2, "{warnings:?}");
     assert_eq!(
         *requests.lock(),
         ["POST /ok/canary$1", "GET /ping/canary?status=up"]

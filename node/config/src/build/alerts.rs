@@ -30,6 +30,12 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<Alert
 
 fn receiver(key: &Entry<Option<String>>, findings: &mut Diagnostics) -> Option<Webhook> {
     let url = automation::webhook_url(key, findings)?;
+    if url.scheme_str() == Some("http") {
+        findings.warning(
+            key.path(),
+            "is a secret, but is used without encryption; use an https URL",
+        );
+    }
     Some(Webhook {
         name: url.to_string(),
         url,

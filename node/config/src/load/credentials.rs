@@ -29,7 +29,7 @@ fn find(keys: &[Key], section: &Json, path: &str) -> Vec<(String, Secret)> {
     for key in keys {
         let path = join(path, key.name);
         match &section[key.name] {
-            Json::String(text) if is_credential(key, text) => {
+            Json::String(text) if is_credential(key, &path, text) => {
                 found.push((path, Secret::new(text.replace("$$", "$"))));
             }
             Json::Array(items) => {
@@ -43,9 +43,11 @@ fn find(keys: &[Key], section: &Json, path: &str) -> Vec<(String, Secret)> {
     found
 }
 
-fn is_credential(key: &Key, text: &str) -> bool {
+fn is_credential(key: &Key, path: &str, text: &str) -> bool {
     match key.form {
         Form::Secret => !HARMLESS.contains(&key.name),
+        // Chat and heartbeat services keep the token in the path.
+        Form::Url if path.starts_with("alerts.") => true,
         // A key set is public, and its query often names an application, which an operator cannot replace.
         Form::Url => key.name != "jwks_url" && text.contains(['@', '?']),
         _ => false,
@@ -60,6 +62,13 @@ mod tests {
     fn the_url_of_a_key_set_does_not_count() {
         let settings = serde_json::json!({"oidc": {"issuers": [{"jwks_url": "https://a/keys?appid=1"}]}});
         assert!(find(ROOT, &settings, "").is_empty());
+    }
+
+    #[test]
+    fn the_urls_of_alerts_always_count() {
+        let settings =
+            serde_json::json!({"alerts": {"url": "https://a/token", "heartbeat_url": "https://b/token"}});
+        assert_eq!(find(ROOT, &settings, "").len(), 2);
     }
 
     #[test]

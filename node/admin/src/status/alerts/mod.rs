@@ -16,6 +16,7 @@ use node_common::findings::{Code, Finding};
 use node_storage::jobs::{BackgroundTask, StepError};
 use node_storage::targets::alerts::AlertSender;
 use raft_machine::job_rows;
+use raft_time::ExponentialBackoff;
 use raft_types::rules::JobRow;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -27,6 +28,16 @@ use crate::base::service::{AdminService, is_recent};
 
 /// Selects every fourth assessment, although their times jitter.
 const HEARTBEAT_AFTER: Duration = Duration::from_secs(52);
+/// A receiver that responds late or with an error may still have posted the message.
+const RETRY_BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_secs(10), Duration::from_mins(5));
+
+/// The last delivery, if it has failed.
+struct Failure {
+    why: String,
+    delay: Duration,
+    retry_at: Instant,
+}
 
 /// Passes assessments to [`SendAlerts`], so that a slow receiver does not delay the metrics.
 pub(super) struct AlertFeed(watch::Sender<Observation>);
@@ -62,6 +73,7 @@ pub(super) struct SendAlerts {
     administrator: Administrator,
     observations: watch::Receiver<Observation>,
     sender: Option<AlertSender>,
+    failure: Option<Failure>,
     /// Tracks only that this node has no leader.
     local: AlertTracker,
     /// The term in which this node leads, and the alerts of the cluster.
@@ -76,6 +88,7 @@ impl SendAlerts {
             administrator,
             observations,
             sender: None,
+            failure: None,
             local: AlertTracker::default(),
             leading: None,
             last_heartbeat: None,
@@ -96,6 +109,7 @@ impl SendAlerts {
             tracker.repeat();
         }
         self.sender = settings.map(AlertSender::new);
+        self.failure = None;
         self.last_heartbeat = None;
     }
 
@@ -136,7 +150,7 @@ impl SendAlerts {
                 .cloned(),
         );
         self.local.observe(&local, now);
-        let mut delivery = deliver(service, sender, &mut self.local, now).await;
+        let mut delivery = deliver(service, sender, &mut self.local, &mut self.failure, now).await;
 
         if let Some(term) = term.filter(|_| leads && self.leading.is_none()) {
             self.leading = Some((term, load(service).await?));
@@ -148,7 +162,7 @@ impl SendAlerts {
                 // A failure to record must not hold back the message, which may be about its cause.
                 stored = store(service, tracker).await;
                 if delivery.is_ok() {
-                    delivery = deliver(service, sender, tracker, now).await;
+                    delivery = deliver(service, sender, tracker, &mut self.failure, now).await;
                 }
                 if stored.is_ok() {
                     stored = store(service, tracker).await;
@@ -190,15 +204,28 @@ impl BackgroundTask for SendAlerts {
     }
 }
 
-/// Stops at the first failure. The next step retries.
+/// Stops at the first failure. A later step retries, with exponential backoff.
 async fn deliver(
     service: &AdminService,
     sender: &AlertSender,
     tracker: &mut AlertTracker,
+    failure: &mut Option<Failure>,
     now: Instant,
 ) -> Result<(), String> {
     while let Some(next) = tracker.next_message(now) {
-        sender.send(&next.message, &service.alert_source()).await?;
+        if let Some(failure) = failure.as_ref().filter(|failure| now < failure.retry_at) {
+            return Err(failure.why.clone());
+        }
+        let previous = failure.take().map(|failure| failure.delay).unwrap_or_default();
+        if let Err(why) = sender.send(&next.message, &service.alert_source()).await {
+            let delay = RETRY_BACKOFF.after(previous);
+            *failure = Some(Failure {
+                why: why.clone(),
+                delay,
+                retry_at: now + delay,
+            });
+            return Err(why);
+        }
         tracker.mark_delivered(&next);
     }
     Ok(())

@@ -223,6 +223,56 @@ fn bucket_beyond_the_listed_ones_has_not_ended() {
 }
 
 #[test]
+fn a_dead_node_hides_neither_the_end_nor_the_next_outage() {
+    let mut leader = Leader::new();
+    let failing = [provider("east", "a"), provider("east", "b")];
+    assert_eq!(leader.assess(5, &failing), [PROVIDER_STARTED]);
+    leader.silent_nodes.push("b".to_owned());
+    assert_eq!(leader.assess(50, &[]), [PROVIDER_ENDED]);
+    assert_eq!(leader.assess(50, &failing[..1]), [PROVIDER_STARTED]);
+}
+
+#[test]
+fn a_fault_that_only_a_dead_node_has_seen_is_repeated_if_it_is_confirmed_late() {
+    for (unconfirmed_ticks, expected) in [(15, &[][..]), (50, &[PROVIDER_STARTED][..])] {
+        let mut leader = Leader::new();
+        leader.assess(5, &[provider("east", "b")]);
+        leader.silent_nodes.push("b".to_owned());
+        assert_eq!(leader.assess(unconfirmed_ticks, &[]), []);
+        assert_eq!(leader.assess(50, &[provider("east", "a")]), expected);
+        assert_eq!(leader.assess(50, &[]), [PROVIDER_ENDED]);
+    }
+}
+
+#[test]
+fn an_outage_that_spreads_has_not_ended() {
+    let mut leader = Leader::new();
+    let code = Code::ObjectsUnreadable;
+    assert_eq!(
+        leader.assess(5, &[general(code).on_node("a")]),
+        [AlertKind::Started(code)]
+    );
+    assert_eq!(leader.assess(50, &[general(code)]), []);
+    assert_eq!(leader.assess(50, &[]), [AlertKind::Ended(code)]);
+}
+
+#[test]
+fn a_spent_budget_ends_no_forecast_and_explains_refused_reads() {
+    let mut leader = Leader::new();
+    leader.assess(5, &[general(Code::BudgetForecast).about("east")]);
+    let spent = [
+        general(Code::BudgetSpent).about("east"),
+        general(Code::ObjectsUnreadable).on_node("a"),
+    ];
+    assert_eq!(
+        leader.assess(50, &spent[..1]),
+        [AlertKind::Started(Code::BudgetSpent)]
+    );
+    assert_eq!(leader.assess(50, &spent), []);
+    assert_eq!(leader.assess(50, &[]), [AlertKind::Ended(Code::BudgetSpent)]);
+}
+
+#[test]
 fn a_new_leader_repeats_no_recorded_message_and_sends_the_end() {
     let mut leader = Leader::new();
     let failing = [provider("east", "a")];

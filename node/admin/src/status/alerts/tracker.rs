@@ -42,10 +42,13 @@ impl Observation {
         let blinding = [Code::CheckFailed, Code::ReplicasUncounted];
         blinding.into_iter().any(|code| self.has(code))
             || quotas::is_cut_short(key.code, &self.findings)
-            || key
-                .node
-                .as_ref()
-                .is_some_and(|node| self.silent_nodes.contains(node))
+            || self.is_silent(key)
+    }
+
+    fn is_silent(&self, key: &AlertKey) -> bool {
+        key.node
+            .as_ref()
+            .is_some_and(|node| self.silent_nodes.contains(node))
     }
 }
 
@@ -57,9 +60,10 @@ struct AlertKey {
 }
 
 impl AlertKey {
-    /// Whether two nodes report the same fault, such as that of one provider.
+    /// Whether two nodes report the same fault, such as that of one provider. An outage is one fault, on any node.
     fn has_same_cause(&self, other: &Self) -> bool {
-        self != other && self.code == other.code && !self.subject.is_empty() && self.subject == other.subject
+        let has_same_subject = !self.subject.is_empty() && self.subject == other.subject;
+        self != other && self.code == other.code && (has_same_subject || self.code.is_outage())
     }
 
     /// Whether it names no node and no subject, like the keys that a full record shortens.
@@ -96,6 +100,7 @@ struct Alert {
     first_seen: Instant,
     /// When it was last present or unknown.
     last_seen: Instant,
+    last_present: Instant,
     is_present: bool,
     /// Whether a delivered message has listed it as a consequence.
     is_mentioned: bool,
@@ -108,6 +113,7 @@ impl Alert {
             findings: vec![key.describe()],
             first_seen: now,
             last_seen: now,
+            last_present: now,
             is_present: false,
             is_mentioned: false,
         }
@@ -227,6 +233,7 @@ impl AlertTracker {
                 alert.findings.clear();
             }
             alert.is_present = true;
+            alert.last_present = now;
             alert.findings.push(finding.clone());
         }
         self.alerts.retain(|key, alert| {
@@ -249,15 +256,34 @@ impl AlertTracker {
 
         // Step 3: only the last alert of a cause announces its end.
         for key in &keys {
-            let outlasts = |(other, alert): (&AlertKey, &Alert)| {
-                let is_detail = key.is_general() && other.code == key.code && other != key;
-                alert.phase != Phase::Waiting && (is_detail || key.has_same_cause(other))
-            };
-            let has_ended = self.alerts.get(key).is_some_and(|alert| alert.has_ended(now));
-            if has_ended && self.alerts.iter().any(outlasts) {
+            if self.is_superseded(key, observation, now) {
                 self.alerts.remove(key);
             }
         }
+    }
+
+    /// Whether another alert continues this one, which then ends without a message.
+    fn is_superseded(&self, key: &AlertKey, observation: &Observation, now: Instant) -> bool {
+        let Some(alert) = self.alerts.get(key) else {
+            return false;
+        };
+        let mut open = self
+            .alerts
+            .iter()
+            .filter(|(other, alert)| *other != key && alert.phase != Phase::Waiting);
+        if observation.is_silent(key) && !alert.is_present {
+            // The nodes that still report decide the end. Otherwise a dead node would keep the cause open for good.
+            return open.any(|(other, _)| key.has_same_cause(other) && !observation.is_silent(other));
+        }
+        // A warning vanishes when it comes true, which is no good news.
+        let is_warning = !key.code.is_problem() || key.code == Code::BudgetTooLow;
+        alert.has_ended(now)
+            && open.any(|(other, successor)| {
+                let is_detail = key.is_general() && other.code == key.code;
+                let findings = Vec::from_iter(successor.findings.iter().map(reported));
+                let has_come_true = is_warning && successor.is_present && alert.follows_from(&findings);
+                is_detail || key.has_same_cause(other) || has_come_true
+            })
     }
 
     /// Notes that every finding is unknown now.
@@ -274,13 +300,16 @@ impl AlertTracker {
         if alert.phase != Phase::Waiting || !alert.is_present {
             return None;
         }
-        let same_cause = self.alerts.iter().filter(|(other, _)| key.has_same_cause(other));
+        // If the last report of this cause is long unconfirmed, the fault may have ended and begun again.
+        let same_cause = self.alerts.iter().filter(|(other, alert)| {
+            key.has_same_cause(other) && now.duration_since(alert.last_present) <= END_AFTER
+        });
         let joined = same_cause.map(|(_, other)| other.phase).max();
         if joined > Some(Phase::Waiting) {
             return joined;
         }
-        // An outage that begins after the message about its cause is news.
-        let is_news = key.code.is_outage() && !alert.is_mentioned;
+        // An outage that begins after the message about its cause is news, unless only one node has seen it.
+        let is_news = key.code.is_outage() && key.node.is_none() && !alert.is_mentioned;
         let explaining = self.alerts.values().filter(|other| match other.phase {
             Phase::Waiting => other.is_present && !(is_news && other.has_lasted(now)),
             Phase::Due => true,

@@ -31,6 +31,7 @@ struct Inbox {
     /// When each one arrived, in milliseconds.
     heartbeats: Vec<u64>,
     refuses_messages: bool,
+    refused: usize,
 }
 
 struct Receiver {
@@ -117,6 +118,7 @@ async fn receive(
     if head.method == Method::GET {
         inbox.heartbeats.push(sim::now());
     } else if inbox.refuses_messages {
+        inbox.refused += 1;
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     } else {
         inbox.messages.push(serde_json::from_slice(&body).unwrap());
@@ -229,6 +231,8 @@ fn slow_undeliverable_alerts_stop_the_heartbeat_and_arrive_after_a_restart() {
         world.admin("jobs pause scrub");
         sim::sleep(SECOND * 95);
         assert_eq!(receiver.heartbeats_during(MINUTE * 2), 0);
+        let refused = receiver.inbox.lock().refused;
+        assert!((2..=5).contains(&refused), "{refused} attempts, with backoff");
         assert!(world.reports("alerts-failing"));
         for command in ["status", "cluster alerts", "cluster settings show"] {
             let output = world.admin(command).to_string();
