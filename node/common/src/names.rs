@@ -791,7 +791,7 @@ pub const CATALOGUE: &[Metric] = &[
     counter(
         CACHE_PEER_READS,
         &["outcome"],
-        "Lookups in another node's cache; outcome is `hit`, `miss`, `failed`, or `skipped` after repeated failures.",
+        "Lookups in another node's cache; outcome is `hit`, `miss`, `failed`, or `skipped` after repeated failures or under overload.",
     ),
     counter(
         CACHE_PEER_DROPPED,

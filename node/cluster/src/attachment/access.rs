@@ -34,6 +34,7 @@ const HANDSHAKES: usize = 8;
 const HANDSHAKE_WAIT: Duration = Duration::from_secs(1);
 
 /// The bytes of chunks that may wait for their homes in the shared cache, on the smallest node and on a large one.
+/// Responses to peers may take as much again.
 const SMALLEST_CHUNK_QUEUE: usize = 8 << 20;
 const FULL_CHUNK_QUEUE: usize = 48 << 20;
 

@@ -19,6 +19,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use node_crypto::frame::ChunkSize;
 use parking_lot::Mutex;
 use raft::PeerStream;
 use raft_types::{BlobId, NodeName};
@@ -35,9 +36,6 @@ use super::ChunkStore;
 
 /// Consecutive chunks with one home: 4 MiB at the default chunk size. Changing it moves most cached chunks.
 const CHUNKS_PER_HOME: u64 = 64;
-
-/// Gets that a home serves at once, each of about 1 MiB at most. Further gets are misses.
-const CONCURRENT_GETS: usize = 32;
 
 /// How long a stopping node waits for its queues.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -57,6 +55,7 @@ pub struct SharedChunks {
     /// One permit for each free byte of the queues to all peers.
     queue_space: Arc<Semaphore>,
     queue_bytes: usize,
+    /// One permit for each further chunk that may be on its way to a peer's reader.
     serving: Arc<Semaphore>,
 }
 
@@ -79,7 +78,8 @@ struct RemoteHome {
 }
 
 impl SharedChunks {
-    /// Uses only `local` until it is enabled and has members. At most `queue_bytes` wait to be sent to peers.
+    /// Uses only `local` until it is enabled and has members. At most `queue_bytes` wait to be sent to their homes.
+    /// Responses to peers take as much again, at the default chunk size.
     ///
     /// # Panics
     /// Outside a Tokio runtime.
@@ -93,7 +93,7 @@ impl SharedChunks {
             homes: ArcSwap::default(),
             queue_space: Arc::new(Semaphore::new(queue_bytes)),
             queue_bytes,
-            serving: Arc::new(Semaphore::new(CONCURRENT_GETS)),
+            serving: Arc::new(Semaphore::new(queue_bytes / ChunkSize::DEFAULT.bytes())),
         }
     }
 

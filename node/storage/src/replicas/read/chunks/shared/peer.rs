@@ -17,8 +17,11 @@ use tokio::time::{Instant, timeout};
 
 use super::wire::{self, Request, Response, Update};
 
-/// Concurrent gets from one home, each on its own connection. Others wait within their deadline.
+/// Concurrent gets from one home, each on its own connection.
 const CONCURRENT_GETS: usize = 8;
+
+/// How long a further get waits for its turn. That is this node's own load, so it is no failure of the home.
+const TURN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long an idle connection stays reusable; shorter than the home's timeout.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
@@ -88,13 +91,14 @@ impl Peer {
             count_read("skipped");
             return Vec::new();
         }
+        let turn = timeout(TURN_TIMEOUT, self.gets.acquire()).await;
+        if turn.is_err() || self.is_skipped() {
+            count_read("skipped");
+            return Vec::new();
+        }
         let began = Instant::now();
         let request = Request::Get { blob, numbers };
-        let call = async {
-            let _permit = self.gets.acquire().await;
-            self.call(&request).await
-        };
-        match within(self.deadline(request.wanted()), call).await {
+        match within(self.deadline(request.wanted()), self.call(&request)).await {
             Ok(chunks) => {
                 self.record_latency(began);
                 self.state.lock().failures = 0;

@@ -19,26 +19,26 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for one request and its response, after which a stalled peer's buffers are freed.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Responds until the stream ends or fails. A get is a miss unless one of `gets` is free.
-pub(super) async fn serve(local: Arc<dyn ChunkStore>, gets: Arc<Semaphore>, mut stream: PeerStream) {
-    let Err(error) = respond_to_all(&*local, &gets, &mut stream).await;
+/// Responds until the stream ends or fails. Each chunk of a response takes a permit of `space`.
+pub(super) async fn serve(local: Arc<dyn ChunkStore>, space: Arc<Semaphore>, mut stream: PeerStream) {
+    let Err(error) = respond_to_all(&*local, &space, &mut stream).await;
     tracing::debug!(node = %stream.name, %error, "a cache connection has ended");
 }
 
 async fn respond_to_all(
     local: &dyn ChunkStore,
-    gets: &Semaphore,
+    space: &Semaphore,
     stream: &mut PeerStream,
 ) -> io::Result<Infallible> {
     loop {
         let kind = timeout(IDLE_TIMEOUT, stream.io.read_u8()).await??;
-        timeout(REQUEST_TIMEOUT, respond(local, gets, kind, stream)).await??;
+        timeout(REQUEST_TIMEOUT, respond(local, space, kind, stream)).await??;
     }
 }
 
 async fn respond(
     local: &dyn ChunkStore,
-    gets: &Semaphore,
+    space: &Semaphore,
     kind: u8,
     stream: &mut PeerStream,
 ) -> io::Result<()> {
@@ -46,9 +46,12 @@ async fn respond(
     let mut permit = None;
     match Request::read(kind, &mut stream.io).await? {
         Request::Get { blob, numbers } => {
-            permit = gets.try_acquire().ok();
+            // Under load, responses get shorter before any becomes a miss. The reader then asks for the rest.
+            let share = (space.available_permits() / 4).max(1);
+            let count = (numbers.end - numbers.start).min(share as u64);
+            permit = space.try_acquire_many(count as u32).ok();
             if permit.is_some() {
-                chunks = local.get(blob, numbers).await;
+                chunks = local.get(blob, numbers.start..numbers.start + count).await;
             }
         }
         Request::Update(updates) => {

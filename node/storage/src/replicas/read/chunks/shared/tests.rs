@@ -16,6 +16,7 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 const CHUNK: usize = 64 << 10;
 const CAPACITY: u64 = 64 << 20;
 const QUEUE_BYTES: usize = 8 << 20;
+const SERVED_CHUNKS: u32 = 128;
 const MILLI: Duration = Duration::from_millis(1);
 
 /// What happens to the streams that reach a node.
@@ -135,7 +136,7 @@ impl Cluster {
                 link: Mutex::new(Link::Open),
                 connections: Mutex::default(),
                 dials: Mutex::default(),
-                serving: Arc::new(Semaphore::new(CONCURRENT_GETS)),
+                serving: Arc::new(Semaphore::new(SERVED_CHUNKS as usize)),
             })
         };
         let mut cluster = Self {
@@ -341,18 +342,28 @@ async fn the_deadline_follows_a_home_that_gets_busier() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_home_at_its_limit_responds_with_a_miss_at_once() {
+async fn a_home_near_its_limit_sends_less_and_never_waits() {
     let cluster = Cluster::connected().await;
     let blob = cluster.warm_blob();
-    let all = cluster.nodes[1]
-        .serving
-        .try_acquire_many(CONCURRENT_GETS as u32)
-        .unwrap();
+    let serving = &cluster.nodes[1].serving;
+    let _most = serving.try_acquire_many(SERVED_CHUNKS - 8).unwrap();
+    let rest = serving.try_acquire_many(8).unwrap();
     for _ in 0..=FAILURES_TO_SKIP {
         assert_eq!(cluster.timed_get(blob, 0..1).await, (0, Duration::ZERO));
     }
-    drop(all);
-    assert_eq!(cluster.timed_get(blob, 0..1).await.0, 1);
+    drop(rest);
+    assert_eq!(cluster.timed_get(blob, 0..16).await.0, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_for_a_connection_is_not_part_of_the_deadline() {
+    let cluster = Cluster::connected().await;
+    let blob = cluster.warm_blob();
+    cluster.set_link(1, Link::Slow(MILLI * 40));
+    // Sixteen rounds of eight gets take longer than any deadline.
+    let gets = (0..128).map(|_| cluster.timed_get(blob, 0..1));
+    let results = futures_util::future::join_all(gets).await;
+    assert!(results.iter().all(|(found, _)| *found == 1), "{results:?}");
 }
 
 #[tokio::test(start_paused = true)]
