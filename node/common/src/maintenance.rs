@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use node_planner::RoutingStrategy;
-use raft_types::BackendName;
+use raft_types::{BackendName, BucketId};
 
 /// Background work that an operator turns on. The default has all of it off.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -75,13 +75,22 @@ pub struct BucketOverrides {
     pub factor: Option<u32>,
     /// The only backends that may hold its data.
     pub backends: Option<Vec<BackendName>>,
-    /// The limit on the logical bytes of its versions and parts.
+    /// The limit on the logical bytes of its versions and parts. Read it with [`Self::quota_of`].
     pub quota: Option<u64>,
+    /// The only bucket that `quota` applies to; `None` for every bucket of the name.
+    pub quota_bucket: Option<BucketId>,
     /// The limit on its multipart uploads in progress.
     pub max_uploads: Option<u64>,
 }
 
 impl BucketOverrides {
+    /// The quota of the bucket that has this entry's name. Ids are not reused and survive an undelete, so a quota that
+    /// is bound to one needs no cleanup that could race with the creation of the next bucket.
+    pub fn quota_of(&self, bucket: BucketId) -> Option<u64> {
+        self.quota
+            .filter(|_| self.quota_bucket.is_none_or(|bound| bound == bucket))
+    }
+
     /// Whether a backend may hold the bucket's data.
     pub fn allows(&self, backend: &BackendName) -> bool {
         self.backends

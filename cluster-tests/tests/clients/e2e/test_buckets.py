@@ -207,6 +207,17 @@ def test_owner_and_quota(ui, s3, bucket):
     s3.put_object(Bucket=bucket, Key="big", Body=bytes(2000))
 
 
+def test_quota_does_not_pass_to_the_next_bucket_of_the_name(ui, s3, bucket):
+    show(ui, bucket)
+    ui.act("Set quota", "Quota saved", fields={"quota": "1KiB"})
+    s3.delete_bucket(Bucket=bucket)
+    s3.create_bucket(Bucket=bucket)
+    s3.put_object(Bucket=bucket, Key="big", Body=bytes(2000))
+    show(ui, bucket)
+    ui.act("Set quota", "Quota saved", fields={"quota": "1KiB"})
+    assert error_code(s3.put_object, Bucket=bucket, Key="more", Body=bytes(2000)) == "QuotaExceeded"
+
+
 @pytest.mark.parametrize("is_versioned", [False, True])
 def test_empty(ui, s3, bucket, is_versioned):
     put(s3, bucket, "a")

@@ -441,3 +441,33 @@ async fn history_counts_the_uploads_of_a_deleted_bucket() {
     assert_eq!(deleted.buckets[0].upload_bytes, 500);
     world.shutdown().await;
 }
+
+#[tokio::test]
+async fn bound_quota_spares_a_successor_and_returns_with_its_bucket() {
+    let (world, admin) = with_objects(&["a"]).await;
+    set_window(&admin, 3_600_000).await;
+    let listed = admin.list_history(request(json!({}))).await.unwrap().into_inner();
+    let id = listed.buckets[0].bucket_id;
+    world.change_policy(|policy| {
+        let own = policy.buckets.entry("bucket".parse().unwrap()).or_default();
+        own.quota = Some(50);
+        own.quota_bucket = Some(BucketId(id));
+    });
+    let large = bytes(1, 100);
+    assert!(world.put("large", &large).await.is_err());
+    let second = admin.await_next_second(request(json!({"bucket_id": id})));
+    let at = second.await.unwrap().into_inner().time_ms;
+    world.delete("a").await.unwrap();
+    world.delete_bucket().await.unwrap();
+
+    world.create_bucket().await;
+    world.put("large", &large).await.unwrap();
+    world.delete("large").await.unwrap();
+    world.delete_bucket().await.unwrap();
+
+    let planned = plan(&admin, json!({"at_ms": at})).await.unwrap();
+    admin.restore_bucket(request(json!(planned))).await.unwrap();
+    world.put("small", &bytes(1, 10)).await.unwrap();
+    assert!(world.put("large", &large).await.is_err());
+    world.shutdown().await;
+}

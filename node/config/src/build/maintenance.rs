@@ -6,7 +6,7 @@ use std::time::Duration;
 use node_common::{
     BackgroundSettings, BucketOverrides, MaintenanceSettings, RebalanceSettings, ScrubSettings,
 };
-use raft_types::BucketName;
+use raft_types::{BucketId, BucketName};
 
 use super::{Diagnostics, protection};
 use crate::BackendSettings;
@@ -145,10 +145,12 @@ pub(super) fn bucket_policies(
             let message = "has fewer backends than replicas: its objects stay under-replicated";
             findings.warning(bucket.path(), message);
         }
+        let quota = bucket.quota_bytes.filter(|quota| *quota > 0);
         let policy = BucketOverrides {
             factor: *bucket.replication_factor,
             backends: allowed,
-            quota: bucket.quota_bytes.filter(|quota| *quota > 0),
+            quota,
+            quota_bucket: quota.and(*bucket.quota_bucket_id).map(BucketId),
             max_uploads: bucket.max_multipart_uploads.filter(|max| *max > 0),
         };
         let name = bucket.name.as_deref().and_then(|name| BucketName::new(name).ok());

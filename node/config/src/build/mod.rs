@@ -229,6 +229,10 @@ fn feature_keys(tree: &Section, root: &RootKeys) -> Vec<(Feature, String)> {
             .find_map(|backend| backend.replaced_by.given_at()),
     ];
     let groups = root.oidc.roles.iter().find_map(|role| role.groups.given_at());
+    let quota_bucket = root
+        .buckets
+        .iter()
+        .find_map(|bucket| bucket.quota_bucket_id.given_at());
     let keys = [
         (Feature::Budgets, budget),
         (Feature::Placement, maintenance::feature_key(root)),
@@ -246,6 +250,7 @@ fn feature_keys(tree: &Section, root: &RootKeys) -> Vec<(Feature, String)> {
         (Feature::Bills, root.cost.given_at()),
         (Feature::SharedCache, root.cache.size.given_at()),
         (Feature::Alerts, root.alerts.url.given_at()),
+        (Feature::QuotaBucketId, quota_bucket),
         (Feature::Targets, root.targets.given_at()),
         (Feature::EventDelivery, targets::delivery_key(root)),
         (Feature::EventBacklog, root.notifications.max_backlog.given_at()),

@@ -35,6 +35,9 @@ section! {
         /// Maximum logical size of all versions and parts; 0 means no limit. Checked when a write starts, so concurrent
         /// writes can exceed it by their size.
         quota_bytes: Option<u64> = key(ANY_SIZE);
+        /// Limits `quota_bytes` to the bucket with this id, so that a later bucket of the same name has no quota. The
+        /// console sets it. Without it, the quota applies to every bucket of this name.
+        quota_bucket_id: Option<u64> = key(ANY_COUNT);
         /// The bucket's versioning, which clients then cannot change. Removing the key leaves it as it is.
         versioning: Option<Versioning> = key(Form::Choice(Versioning::WORDS));
         /// The bucket policy, of at most 20 KiB, which clients then cannot change. Removing the key deletes it.

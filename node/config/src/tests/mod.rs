@@ -1,4 +1,5 @@
 mod access;
+mod bucket_quotas;
 mod budgets;
 mod cache;
 mod canary;

@@ -3,12 +3,11 @@
 use api_admin::proto::{ApplyMode, ApplySettingsRequest, BucketOwner};
 use api_s3::port::{BucketName, BucketSettings};
 use maud::{Html, html};
-use node_admin::handlers::buckets::by_names;
 use node_common::human::bytes;
 use node_config::{OPERATOR, format_size, parse_size};
 use node_storage::objects::may_use;
 use raft_machine::queries;
-use raft_types::Feature;
+use raft_types::{BucketId, Feature};
 use serde_json::{Value, json};
 
 use super::BucketView;
@@ -24,12 +23,28 @@ const WAIT_MS: u64 = 5_000;
 const DECLARING: &str = "Until the upgrade is finalized, a quota declares the bucket in the cluster settings. If no user \
     owns it, everyone who is granted it then counts as its owner, and it cannot be deleted until it is removed from the settings.";
 
-/// 0 if the bucket has none.
-fn quota(context: &ConsoleContext<'_>, bucket: &BucketName) -> u64 {
+/// The live bucket of a name.
+fn find(
+    context: &ConsoleContext<'_>,
+    bucket: &BucketName,
+) -> Result<(BucketId, raft_types::BucketName), Problem> {
+    let name = raft_types::BucketName::new(bucket.as_str()).map_err(Problem::invalid)?;
+    let found = queries::bucket_by_name(&context.tables(), &name)?;
+    let (id, _) = found.ok_or(api_s3::port::Error::NoSuchBucket)?;
+    Ok((id, name))
+}
+
+/// The bucket's id, and its quota or 0.
+fn quota(context: &ConsoleContext<'_>, bucket: &BucketName) -> Option<(BucketId, u64)> {
+    let (id, name) = find(context, bucket).ok()?;
     let policy = context.console.stores.parts().backends.policy();
-    let bucket = raft_types::BucketName::new(bucket.as_str()).ok();
-    let overrides = bucket.and_then(|bucket| policy.buckets.get(&bucket));
-    overrides.and_then(|own| own.quota).unwrap_or(0)
+    let limit = policy.buckets.get(&name).and_then(|own| own.quota_of(id));
+    Some((id, limit.unwrap_or(0)))
+}
+
+/// What the form has seen. With the id, a form that was left open cannot limit a later bucket of the name.
+fn quota_state(id: BucketId, quota: u64) -> String {
+    format!("{id} {quota}")
 }
 
 pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
@@ -45,7 +60,7 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
     {
         return html! {};
     }
-    let quota = quota(context, view.bucket);
+    let (id, quota) = quota(context, view.bucket).unwrap_or((BucketId(0), 0));
     let declares = !has_limits_only(context) && !context.policy.is_configured(view.bucket.as_str());
     let owner_field = input(
         "New owner",
@@ -65,7 +80,7 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
             (dialog("Change owner", &view.url("bucket-owner", &[("seen", &digest(owner))]), owner_field))
         }
         @if let Some(note) = context.unavailable::<calls::ApplySettings>("Set quota") { (note) } @else {
-            (dialog("Set quota", &view.url("bucket-quota", &[("seen", &digest(quota.to_string()))]), quota_fields))
+            (dialog("Set quota", &view.url("bucket-quota", &[("seen", &digest(quota_state(id, quota)))]), quota_fields))
         }
     };
     let sees_owner = context.may::<calls::ListUsers>() || owner == &**context.caller.user();
@@ -100,16 +115,11 @@ pub(super) async fn save_quota(context: &ConsoleContext<'_>, bucket: &BucketName
     let form = &context.params;
     let limit = form.parsed("quota", parse_size)?.unwrap_or(0);
     // Declaring a deleted bucket would create it again.
-    by_names(&context.tables(), &[bucket.to_string()])?
-        .pop()
-        .ok_or(api_s3::port::Error::NoSuchBucket)?;
+    let (id, name) = find(context, bucket)?;
     let (seen, current) = context.console.services.settings()?;
-    let entry = current
-        .bucket_policies
-        .iter()
-        .find(|(name, _)| name.as_str() == bucket.as_str());
-    let old = entry.and_then(|(_, own)| own.quota).unwrap_or(0);
-    form.seen().check(old.to_string())?;
+    let entry = current.bucket_policies.get(&name);
+    let old = entry.and_then(|own| own.quota_of(id)).unwrap_or(0);
+    form.seen().check(quota_state(id, old))?;
     if old == 0 && limit == 0 {
         return Ok(Done::message("The bucket has no quota."));
     }
@@ -119,8 +129,11 @@ pub(super) async fn save_quota(context: &ConsoleContext<'_>, bucket: &BucketName
             "Only a declared bucket can have a quota. Tick “Declare the bucket”.",
         ));
     }
+    // An operator's quota for the name stays one.
+    let is_for_name = entry.is_some_and(|own| own.quota.is_some() && own.quota_bucket.is_none());
+    let binds = limit > 0 && !is_for_name && queries::has_feature(&context.tables(), Feature::QuotaBucketId)?;
     let new = current
-        .edited(|settings| set_quota(settings, bucket.as_str(), limit, limits_only))
+        .edited(|settings| set_quota(settings, bucket.as_str(), limit, limits_only, binds.then_some(id)))
         .map_err(Problem::invalid)?;
     let request = ApplySettingsRequest {
         yaml: String::from_utf8_lossy(new.document()).into_owned(),
@@ -151,14 +164,24 @@ fn saved_message(waiting_for: &[String], is_managed: bool) -> String {
     sentences.join(" ")
 }
 
-fn set_quota(settings: &mut Value, bucket: &str, limit: u64, limits_only: bool) {
+/// With `bound_to`, the quota applies only to that bucket. A declared bucket cannot be deleted, so it needs no id.
+fn set_quota(settings: &mut Value, bucket: &str, limit: u64, limits_only: bool, bound_to: Option<BucketId>) {
     let mut buckets = settings["buckets"].as_array().cloned().unwrap_or_default();
-    match buckets.iter_mut().find(|entry| entry["name"] == bucket) {
-        Some(entry) => entry["quota_bytes"] = json!(limit),
-        None if limits_only => {
-            buckets.push(json!({"name": bucket, "quota_bytes": limit, "limits_only": true}));
+    let index = buckets.iter().position(|entry| entry["name"] == bucket);
+    let index = index.unwrap_or_else(|| {
+        buckets.push(if limits_only {
+            json!({"name": bucket, "limits_only": true})
+        } else {
+            json!({"name": bucket})
+        });
+        buckets.len() - 1
+    });
+    if let Some(keys) = buckets[index].as_object_mut() {
+        keys.insert("quota_bytes".to_owned(), json!(limit));
+        keys.remove("quota_bucket_id");
+        if let Some(id) = bound_to.filter(|_| keys.get("limits_only") == Some(&Value::Bool(true))) {
+            keys.insert("quota_bucket_id".to_owned(), json!(id.0));
         }
-        None => buckets.push(json!({"name": bucket, "quota_bytes": limit})),
     }
     settings["buckets"] = Value::Array(buckets);
 }
@@ -177,12 +200,22 @@ mod tests {
     #[test]
     fn quota_keeps_other_keys() {
         let mut settings = json!({"buckets": [{"name": "old", "versioning": "enabled"}]});
-        set_quota(&mut settings, "old", 1, true);
-        set_quota(&mut settings, "new", 2, true);
+        set_quota(&mut settings, "old", 1, true, Some(BucketId(7)));
+        set_quota(&mut settings, "new", 2, true, None);
         let old = json!({"name": "old", "versioning": "enabled", "quota_bytes": 1});
         assert_eq!(
             settings["buckets"],
             json!([old, {"name": "new", "quota_bytes": 2, "limits_only": true}])
         );
+    }
+
+    #[test]
+    fn quota_replaces_the_id_of_an_earlier_bucket() {
+        let mut settings = json!({});
+        for id in [Some(7), Some(8), None] {
+            set_quota(&mut settings, "photos", 1, true, id.map(BucketId));
+            assert_eq!(settings["buckets"][0]["quota_bucket_id"].as_u64(), id);
+            assert!(settings["buckets"][1].is_null());
+        }
     }
 }

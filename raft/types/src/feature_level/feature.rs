@@ -159,6 +159,8 @@ features! {
     Bills since 11: "costs use the sizes and prices of their time, and `cost.currency` and `cost.monthly_limit`",
     /// The settings may have `cache.size`.
     SharedCache since 11: "`cache.size`, which turns on the read cache of all nodes",
+    /// The settings may have `buckets[].quota_bucket_id`.
+    QuotaBucketId since 11: "a quota that the console sets does not pass to a later bucket of the same name",
     /// A standby stores the term of the primary's leader.
     PrimaryTerms since 11: "a standby that hears from two primaries stops claiming to be complete",
     /// The leader stores the events of each backend until `notifications.endpoints` have received them.

@@ -90,7 +90,7 @@ fn of_bucket(
         ),
     ];
     if let Some(limits) = settings.bucket_policies.get(&bucket.name) {
-        values.push(("quota_bytes", limits.quota.map(|bytes| bytes.to_string())));
+        values.push(("quota_bytes", limits.quota_of(id).map(|bytes| bytes.to_string())));
         values.push((
             "max_multipart_uploads",
             limits.max_uploads.map(|count| count.to_string()),

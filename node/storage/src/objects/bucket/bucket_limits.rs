@@ -78,8 +78,8 @@ impl Gateway {
         let policy = self.parts.backends.policy();
         let mut quotas = Vec::new();
         for (name, overrides) in &policy.buckets {
-            if let Some(limit) = overrides.quota
-                && let Some((id, _)) = queries::bucket_by_name(view, name)?
+            if let Some((id, _)) = queries::bucket_by_name(view, name)?
+                && let Some(limit) = overrides.quota_of(id)
             {
                 let used = used_bytes(view, id)?;
                 quotas.push((name.clone(), QuotaUse { used, limit }));
@@ -110,7 +110,8 @@ impl Gateway {
     ) -> Result<[Option<Quota>; 2], Fault> {
         let policy = self.parts.backends.policy();
         let mut of_bucket = None;
-        if let Some(limit) = policy.buckets.get(&bucket.record.name).and_then(|own| own.quota) {
+        let overrides = policy.buckets.get(&bucket.record.name);
+        if let Some(limit) = overrides.and_then(|own| own.quota_of(bucket.id)) {
             of_bucket = Some(Quota {
                 limit,
                 used: used_bytes(tables, bucket.id)?,
