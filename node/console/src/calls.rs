@@ -138,6 +138,7 @@ rpcs! {
     ListClasses(ListClassesRequest) -> ClassList = Classes::list_classes;
     ListDrains(ListDrainsRequest) -> DrainList = Admin::list_drains;
     ListEntities(ListEntitiesRequest) -> EntityList = Teams::list_entities;
+    ListChanges(ListChangesRequest) -> ChangesPage = History::list_changes;
     ListHistory(ListHistoryRequest) -> HistoryPage = History::list_history;
     ListJobs(ListJobsRequest) -> JobList = Admin::list_jobs;
     ListKeys(ListKeysRequest) -> KeyList = Keys::list_keys;

@@ -8553,6 +8553,86 @@ pub struct HistoryPage {
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListChangesRequest {
+    /// A live bucket, or else the newest deleted one of this name.
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// Chooses among the buckets that have had this name.
+    #[prost(uint64, optional, tag = "2")]
+    pub bucket_id: ::core::option::Option<u64>,
+    /// `next` of the previous page, or any other time.
+    #[prost(uint64, optional, tag = "3")]
+    pub before_ms: ::core::option::Option<u64>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangesPage {
+    #[prost(uint64, tag = "1")]
+    pub bucket_id: u64,
+    /// Newest first; at most 50.
+    #[prost(message, repeated, tag = "2")]
+    pub removals: ::prost::alloc::vec::Vec<RemovalGroup>,
+    /// Newest first; empty if `before_ms` is set.
+    #[prost(message, repeated, tag = "3")]
+    pub restores: ::prost::alloc::vec::Vec<PastRestore>,
+    #[prost(uint64, optional, tag = "4")]
+    pub next: ::core::option::Option<u64>,
+    /// The earliest time that can be restored. Unset if history is off.
+    #[prost(uint64, optional, tag = "5")]
+    pub earliest_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "6")]
+    pub deleted_ms: ::core::option::Option<u64>,
+    /// If so, new versions and delete markers remove nothing, and are not listed.
+    #[prost(bool, tag = "7")]
+    pub is_versioned: bool,
+}
+/// The versions that were removed in consecutive seconds, for at most an hour.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemovalGroup {
+    /// The time to return to: the start of the first second.
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// The end of the last second.
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub deleted: u64,
+    #[prost(uint64, tag = "4")]
+    pub overwritten: u64,
+    /// The group has more versions than a page counts.
+    #[prost(bool, tag = "5")]
+    pub has_more: bool,
+    #[prost(string, tag = "6")]
+    pub first_key: ::prost::alloc::string::String,
+}
+/// An undelete or a snapshot restore. Its times, path and flags are those of the request that undoes it.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PastRestore {
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
+    /// A prefix or a key. Unset if it was too long to record.
+    #[prost(string, optional, tag = "3")]
+    pub path: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "4")]
+    pub is_key: bool,
+    #[prost(bool, tag = "5")]
+    pub overwrites: bool,
+    #[prost(bool, tag = "6")]
+    pub remove_new: bool,
+    /// How many it brought back, replaced or removed.
+    #[prost(uint64, tag = "7")]
+    pub objects: u64,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BucketHistory {
     #[prost(string, tag = "1")]
@@ -9049,6 +9129,28 @@ pub mod history_client {
                 .insert(GrpcMethod::new("holdfast.admin.v1.History", "ListHistory"));
             self.inner.unary(req, path, codec).await
         }
+        /// One page of the recent deletions, overwrites and restores of a bucket, with the times that undo them.
+        pub async fn list_changes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListChangesRequest>,
+        ) -> std::result::Result<tonic::Response<super::ChangesPage>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.admin.v1.History/ListChanges",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.admin.v1.History", "ListChanges"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Sets how long a bucket keeps deleted and overwritten objects. Refused for access keys.
         pub async fn set_history_window(
             &mut self,
@@ -9327,6 +9429,11 @@ pub mod history_server {
             &self,
             request: tonic::Request<super::ListHistoryRequest>,
         ) -> std::result::Result<tonic::Response<super::HistoryPage>, tonic::Status>;
+        /// One page of the recent deletions, overwrites and restores of a bucket, with the times that undo them.
+        async fn list_changes(
+            &self,
+            request: tonic::Request<super::ListChangesRequest>,
+        ) -> std::result::Result<tonic::Response<super::ChangesPage>, tonic::Status>;
         /// Sets how long a bucket keeps deleted and overwritten objects. Refused for access keys.
         async fn set_history_window(
             &self,
@@ -9489,6 +9596,51 @@ pub mod history_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListHistorySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.admin.v1.History/ListChanges" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListChangesSvc<T: History>(pub Arc<T>);
+                    impl<
+                        T: History,
+                    > tonic::server::UnaryService<super::ListChangesRequest>
+                    for ListChangesSvc<T> {
+                        type Response = super::ChangesPage;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListChangesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as History>::list_changes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListChangesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

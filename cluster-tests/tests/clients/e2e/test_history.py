@@ -50,3 +50,40 @@ def test_partial_restore_returns_what_is_left(ui, cluster, s3, bucket):
     ui.page.get_by_role("button", name="Restore", exact=True).click()
     expect(ui.page.locator("body")).to_contain_text("Restore finished")
     assert s3.get_object(Bucket=bucket, Key="a")["Body"].read() == b"data"
+
+
+def confirm_restore(ui):
+    ui.page.get_by_role("button", name="Preview", exact=True).click()
+    ui.page.get_by_role("button", name="Restore", exact=True).click()
+    expect(ui.page.locator("body")).to_contain_text("Restore finished")
+
+
+def put_and_delete(cluster, s3, bucket):
+    set_window(cluster, bucket, "1h")
+    s3.put_object(Bucket=bucket, Key="f/a", Body=b"data")
+    time.sleep(1.1)
+    s3.delete_object(Bucket=bucket, Key="f/a")
+
+
+def test_history_page_undoes_a_deletion_and_its_restore(ui, cluster, s3, bucket):
+    put_and_delete(cluster, s3, bucket)
+    ui.open(f"changes?bucket={bucket}")
+    ui.sees("f/a")
+    ui.open(f"history?bucket={bucket}")
+    ui.page.get_by_role("link", name="Restore to before").click()
+    confirm_restore(ui)
+    assert s3.get_object(Bucket=bucket, Key="f/a")["Body"].read() == b"data"
+    ui.open(f"history?bucket={bucket}")
+    ui.page.get_by_role("link", name="Undo", exact=True).click()
+    confirm_restore(ui)
+    assert s3.list_objects_v2(Bucket=bucket)["KeyCount"] == 0
+
+
+def test_deleted_bucket_is_restored_without_typing_a_time(ui, cluster, s3, bucket):
+    put_and_delete(cluster, s3, bucket)
+    s3.delete_bucket(Bucket=bucket)
+    ui.open("buckets")
+    ui.page.get_by_role("row").filter(has_text=bucket).get_by_role("link", name="Restore").click()
+    ui.sees("Its last deletions began at")
+    confirm_restore(ui)
+    assert s3.get_object(Bucket=bucket, Key="f/a")["Body"].read() == b"data"

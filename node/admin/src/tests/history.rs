@@ -1,7 +1,7 @@
 //! The `History` service.
 
 use api_admin::proto::history_server::History;
-use api_admin::proto::{RestorePlan, RestoreProgress};
+use api_admin::proto::{ChangesPage, RestorePlan, RestoreProgress};
 use api_admin::{AdminCaller, AdminRole, CredentialKind};
 use api_s3::documents::replication::ReplicationRules;
 use api_s3::documents::{acl_document, canned_acl};
@@ -469,5 +469,81 @@ async fn bound_quota_spares_a_successor_and_returns_with_its_bucket() {
     admin.restore_bucket(request(json!(planned))).await.unwrap();
     world.put("small", &bytes(1, 10)).await.unwrap();
     assert!(world.put("large", &large).await.is_err());
+    world.shutdown().await;
+}
+
+async fn changes(admin: &Administrator, fields: Value) -> ChangesPage {
+    admin.list_changes(request(fields)).await.unwrap().into_inner()
+}
+
+async fn next_second(admin: &Administrator, bucket_id: u64) {
+    let plan = request(json!({"bucket_id": bucket_id}));
+    admin.await_next_second(plan).await.unwrap();
+}
+
+#[tokio::test]
+async fn listed_times_undo_a_deletion_and_its_restore() {
+    let (world, admin) = with_objects(&["f/a", "f/b", "f/c"]).await;
+    set_window(&admin, 3_600_000).await;
+    let id = changes(&admin, json!({})).await.bucket_id;
+    next_second(&admin, id).await;
+    world.delete("f/a").await.unwrap();
+    world.delete("f/b").await.unwrap();
+    world.put("f/c", &bytes(2, 10)).await.unwrap();
+    // A slow machine can split them into several groups.
+    let removals = changes(&admin, json!({})).await.removals;
+    assert_eq!(removals.iter().map(|group| group.deleted).sum::<u64>(), 2);
+    assert_eq!(removals.iter().map(|group| group.overwritten).sum::<u64>(), 1);
+    let first = removals.last().unwrap();
+    assert_eq!(first.first_key, "f/a");
+    let older = changes(&admin, json!({"before_ms": first.at_ms})).await;
+    assert!(older.removals.is_empty());
+
+    let fields = json!({"at_ms": first.at_ms, "prefix": "f/", "overwrites": true});
+    let planned = plan(&admin, fields).await.unwrap();
+    next_second(&admin, id).await;
+    restore(&admin, &planned).await.unwrap();
+    assert_eq!(world.get("f/a").await.unwrap(), bytes(1, 10));
+    assert_eq!(world.get("f/c").await.unwrap(), bytes(1, 10));
+    next_second(&admin, id).await;
+    world.put("f/later", &bytes(3, 10)).await.unwrap();
+
+    let restores = changes(&admin, json!({})).await.restores;
+    assert_eq!(restores.len(), 1);
+    let past = &restores[0];
+    assert_eq!((past.objects, past.path.as_deref()), (3, Some("f/")));
+    let undo = json!({
+        "at_ms": past.at_ms,
+        "until_ms": past.until_ms,
+        "prefix": past.path,
+        "overwrites": past.overwrites,
+        "remove_new": past.remove_new,
+    });
+    restore(&admin, &plan(&admin, undo).await.unwrap()).await.unwrap();
+    assert!(world.get("f/a").await.is_err());
+    assert_eq!(world.get("f/c").await.unwrap(), bytes(2, 10));
+    assert_eq!(world.get("f/later").await.unwrap(), bytes(3, 10));
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn changes_say_when_a_deleted_bucket_was_emptied() {
+    let (world, admin) = with_objects(&["a"]).await;
+    set_window(&admin, 3_600_000).await;
+    let id = changes(&admin, json!({})).await.bucket_id;
+    next_second(&admin, id).await;
+    world.delete("a").await.unwrap();
+    world.delete_bucket().await.unwrap();
+    world.create_bucket().await;
+    assert!(changes(&admin, json!({})).await.removals.is_empty());
+    let unknown = request(json!({"bucket_id": id + 99}));
+    assert_refused(admin.list_changes(unknown).await, "has this id");
+
+    let listed = changes(&admin, json!({"bucket_id": id})).await;
+    assert!(listed.deleted_ms.is_some());
+    let fields = json!({"at_ms": listed.removals[0].at_ms, "new_name": "old"});
+    let planned = plan(&admin, fields).await.unwrap();
+    admin.restore_bucket(request(json!(planned))).await.unwrap();
+    assert_eq!(restore(&admin, &planned).await.unwrap().restored, 1);
     world.shutdown().await;
 }

@@ -1,5 +1,6 @@
 //! `holdfast admin undelete`, `snapshots` and `buckets history`.
 
+mod changes;
 mod connection;
 mod copy;
 mod snapshots;

@@ -25,6 +25,7 @@ pub(crate) struct UndeleteArgs {
     /// Name of the bucket at that time.
     bucket: String,
     /// The time to return to: an age such as 1h, or a date such as 2026-12-30T10:15:00Z (UTC unless it has an offset).
+    /// `buckets history changes` lists the times of recent deletions.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     at: u64,
     /// Also roll back objects that were overwritten.
@@ -319,7 +320,7 @@ fn continuation(plan: &RestorePlan, mut request: RestoreRequest, planned_ms: u64
     command_line(&plan.bucket, &request)
 }
 
-fn command_line(bucket: &str, request: &RestoreRequest) -> String {
+pub(super) fn command_line(bucket: &str, request: &RestoreRequest) -> String {
     let mut words = vec![match &request.snapshot {
         Some(name) => format!("holdfast admin snapshots restore {bucket} {name}"),
         None => format!("holdfast admin undelete {bucket}"),

@@ -7,6 +7,7 @@ use api_admin::proto::{
 use clap::{Args, Subcommand};
 
 use super::Client;
+use super::changes::ChangesArgs;
 use super::time::parse_millis;
 use crate::show::UNKNOWN;
 use crate::table::{bytes, counted, moment, span, table, text};
@@ -19,6 +20,8 @@ pub(crate) enum HistoryCommand {
         /// Defaults to all buckets that have had a window or a snapshot.
         bucket: Option<String>,
     },
+    /// List a bucket's recent deletions, overwrites and restores, with the times that undo them.
+    Changes(ChangesArgs),
     /// Set how long a bucket keeps deleted and overwritten objects. Asks before it shortens or unprotects the window.
     Set(SetArgs),
     /// Erase every version of a key, including the current one. Covers deleted buckets of that name, and cannot be
@@ -78,6 +81,7 @@ impl HistoryCommand {
         let client = Client::new(node.channel());
         match self {
             Self::Show { bucket } => form.write(&list(client, bucket).await?, show),
+            Self::Changes(arguments) => arguments.run(client, form).await,
             Self::Set(arguments) => arguments.run(client, form).await,
             Self::Purge(arguments) => arguments.run(client, form).await,
         }

@@ -115,7 +115,7 @@ fn result(run: &Run, title: &str) -> Html {
             a.button.primary href=(url("browse", &[("bucket", &run.plan.bucket)])) { "Open the bucket" }
             @if let Some(link) = undo_link(run) {
                 a.button href=(link) { "Undo this restore" }
-                small { "Save this link to use it later, for up to " (span(run.plan.window_ms)) "." }
+                small { "You can undo it for up to " (span(run.plan.window_ms)) ". The bucket's History page lists recent restores." }
             }
         }
     }

@@ -22,6 +22,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let prefix = context.params.get("prefix");
     let sees_totals =
         context.may::<calls::ListHistory>() || context.can(Action::List, &context.params.bucket()?, "");
+    let changes = Box::pin(super::changes::section(context)).await;
     let snapshots = snapshots(context, &bucket)?;
     let (protection, when_full) = if record.is_protected {
         ("Protected", "A lack of space refuses writes")
@@ -60,6 +61,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                     p { "For an earlier mistake, " a href=(bucket.url("restore-past", &[("prefix", prefix), ("partial", "on")])) { "bring back what is left" } "." }
                 }
             }))
+            (changes)
         } @else {
             (notice("info", "History is off", prose(&format!("An admin can turn it on with `holdfast admin buckets history set {name} --window 24h`."))))
         }

@@ -6,6 +6,7 @@ mod browse;
 mod buckets;
 pub(crate) mod cache;
 mod capacity;
+mod changes;
 mod classes;
 mod deleted_buckets;
 mod encryption;
@@ -88,7 +89,8 @@ pub(crate) async fn render(context: &ConsoleContext<'_>, path: &str) -> Reply {
         "properties" => ("buckets", properties::page(context).await),
         "history" => ("buckets", Box::pin(history::page(context)).await),
         "past" => ("buckets", Box::pin(past::page(context)).await),
-        "restore-past" => ("buckets", restore::page(context)),
+        "changes" => ("buckets", Box::pin(changes::page(context)).await),
+        "restore-past" => ("buckets", Box::pin(restore::page(context)).await),
         "backends" => (path, backends::page(context).await),
         "backend" => ("backends", crate::backend_forms::edit_page(context).await),
         "users" => (path, users::list(context).await),

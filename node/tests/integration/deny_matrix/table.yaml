@@ -43,7 +43,7 @@ exempt:
     ui/groups, ui/group, ui/create-group, ui/delete-group, ui/edit-rights,
     ui/enable-user, ui/delete-user, ui/create-key, ui/rotate-key, ui/enable-key, ui/delete-key, ui/roles, ui/explain,
     ui/transfers, ui/skipped, ui/add-backend, ui/invite-node, ui/revoke-invitation, ui/bucket-owner, ui/bucket-quota, ui/create-snapshot,
-    ui/backend, ui/edit-backend, ui/restore-past, ui/plan-restore, ui/restore-step]
+    ui/backend, ui/edit-backend, ui/changes, ui/restore-past, ui/plan-restore, ui/restore-step]
 
 # Variants that several rows share.
 variants:

@@ -1,6 +1,7 @@
 //! Queries over bucket history and snapshots. See [`raft_types::history`] for positions.
 
 mod noncurrent;
+mod removal_groups;
 pub(crate) mod rewind;
 mod site_window;
 mod walk;
@@ -20,6 +21,7 @@ use crate::port::{Cursor, ReadTables};
 use crate::rows;
 
 pub use noncurrent::{live_noncurrent, removed_noncurrent};
+pub use removal_groups::{GroupLimits, RemovalGroup, RemovalGroups, removal_groups};
 pub use rewind::needs_merge;
 pub use site_window::{needs_site_window, site_window_end};
 pub use walk::{KeyAt, PastObject, Walk, object_at};

@@ -161,6 +161,8 @@ features! {
     SharedCache since 11: "`cache.size`, which turns on the read cache of all nodes",
     /// The settings may have `buckets[].quota_bucket_id`.
     QuotaBucketId since 11: "a quota that the console sets does not pass to a later bucket of the same name",
+    /// A job row has the latest restores of each bucket.
+    RestoreLog since 11: "recent restores are listed with the times that undo them",
     /// A standby stores the term of the primary's leader.
     PrimaryTerms since 11: "a standby that hears from two primaries stops claiming to be complete",
     /// The leader stores the events of each backend until `notifications.endpoints` have received them.

@@ -40,6 +40,8 @@ pub enum JobRow<'a> {
     MergedRewind,
     /// The default retention that a migration copied, from which its copies are exempt.
     CopiedLock(BucketId),
+    /// The latest undeletes and snapshot restores of a bucket.
+    Restores(BucketId),
     /// The comparisons of a replicated bucket with its peer, and the requests to wake it.
     Comparisons(BucketId),
     /// At a primary site, the exceptions to the order of a bucket's removals.
@@ -107,6 +109,7 @@ impl<'a> JobRow<'a> {
             Self::LatestRewind => "clock_rewind".to_owned(),
             Self::MergedRewind => "rewind-clock".to_owned(),
             Self::CopiedLock(bucket) => format!("copied-lock/{bucket}"),
+            Self::Restores(bucket) => format!("restores/{bucket}"),
             Self::Comparisons(bucket) => format!("replication-wake/{bucket}"),
             Self::RemovalOrder(bucket) => format!("removal-order/{bucket}"),
             Self::Completeness(bucket) => format!("completeness/{bucket}"),
@@ -140,6 +143,7 @@ impl<'a> JobRow<'a> {
             Self::LatestRewind,
             Self::MergedRewind,
             Self::CopiedLock(bucket),
+            Self::Restores(bucket),
             Self::Comparisons(bucket),
             Self::RemovalOrder(bucket),
             Self::Completeness(bucket),
@@ -186,6 +190,8 @@ impl<'a> JobRow<'a> {
             Self::BackendEvents(_) => OnRecovery::Kept,
             // It names its incarnation. A recovery adopts those replicas, or quarantines them.
             Self::KeptReplicas(_) => OnRecovery::Kept,
+            // It describes the history of the recovered state.
+            Self::Restores(_) => OnRecovery::Kept,
             // Later recoveries order the branches of history by it.
             Self::RecoverySources(_) => OnRecovery::Kept,
             // Work resumes from the recovered progress. The restore's report names the pauses that it takes back.
@@ -224,6 +230,8 @@ impl<'a> JobRow<'a> {
             Self::KeptReplicas(_) => OnDamage::Absent,
             // The next report writes it again, and two running primaries renew their conflict.
             Self::PrimaryTerm => OnDamage::Absent,
+            // Earlier restores are then not listed.
+            Self::Restores(_) => OnDamage::Absent,
             // Copies then get the bucket's default retention.
             Self::CopiedLock(_) => OnDamage::Absent,
             // A later recovery then keeps only the access that both states give.
@@ -289,6 +297,7 @@ mod tests {
             (JobRow::Comparisons(bucket), "replication-wake/5000000000"),
             (JobRow::RemovalOrder(bucket), "removal-order/5000000000"),
             (JobRow::Completeness(bucket), "completeness/5000000000"),
+            (JobRow::Restores(bucket), "restores/5000000000"),
             (JobRow::PrimaryTerm, "primary-term"),
             (JobRow::Recheck(backend), "recheck/12"),
             (JobRow::Outage(backend), "outage/12"),

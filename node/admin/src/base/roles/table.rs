@@ -134,6 +134,7 @@ calls! {
 
     // history.proto
     ListHistory:           Viewer,   Always,          Served;
+    ListChanges:           Admin,    Always,          Served;
     SetHistoryWindow:      Admin,    Never,           Served;
     PurgeKey:              Admin,    Never,           Served;
     PlanRestore:           Admin,    Always,          Served;

@@ -1,5 +1,6 @@
 //! The service of `api/proto/history.proto`.
 
+mod changes;
 mod consequences;
 mod copy;
 mod copy_page;
@@ -10,6 +11,7 @@ mod preview;
 mod purge;
 mod reach;
 mod restore;
+mod restore_log;
 pub(crate) mod shared;
 mod snapshots;
 mod windows;
@@ -17,10 +19,10 @@ mod windows;
 use api_admin::authenticated_caller;
 use api_admin::proto::history_server::History;
 use api_admin::proto::{
-    BucketSnapshot, CopySnapshotRequest, CreateSnapshotRequest, DeleteSnapshotRequest, HistoryPage,
-    HistoryTime, ListHistoryRequest, PurgeKeyRequest, PurgeReport, RestoreObjectsRequest, RestorePlan,
-    RestoreProgress, RestoreRequest, ScheduleChange, SetHistoryWindowRequest, SetSnapshotScheduleRequest,
-    WindowChange,
+    BucketSnapshot, ChangesPage, CopySnapshotRequest, CreateSnapshotRequest, DeleteSnapshotRequest,
+    HistoryPage, HistoryTime, ListChangesRequest, ListHistoryRequest, PurgeKeyRequest, PurgeReport,
+    RestoreObjectsRequest, RestorePlan, RestoreProgress, RestoreRequest, ScheduleChange,
+    SetHistoryWindowRequest, SetSnapshotScheduleRequest, WindowChange,
 };
 use tonic::{Request, Response, Status};
 
@@ -33,6 +35,14 @@ impl History for Administrator {
         request: Request<ListHistoryRequest>,
     ) -> Result<Response<HistoryPage>, Status> {
         let response = windows::list(self.service()?, request.into_inner()).await?;
+        Ok(Response::new(response))
+    }
+
+    async fn list_changes(
+        &self,
+        request: Request<ListChangesRequest>,
+    ) -> Result<Response<ChangesPage>, Status> {
+        let response = changes::list(self.service()?, request.into_inner()).await?;
         Ok(Response::new(response))
     }
 
