@@ -205,6 +205,11 @@ fn admission_under(settings: &ClusterSettings) -> Admission {
     }
 }
 
+/// Whether a file should be corrected for this difference. `admin backends cache` changes the cache's size without it.
+pub(super) fn is_drift(change: &SettingChange) -> bool {
+    change.key != "cache.size"
+}
+
 /// Where a node's file differs from the settings. Of a managed file or the environment, only the given keys count.
 fn drift(present: &ClusterSettings, file: &ClusterSettings) -> Result<Vec<Drift>, Problems> {
     let source = &file.file;
@@ -226,9 +231,7 @@ fn drift(present: &ClusterSettings, file: &ClusterSettings) -> Result<Vec<Drift>
     let file = partial.as_ref().unwrap_or(file);
     let mut changes = present.changes_to(file)?;
     changes.retain(|change| !v0_6::is_implied(&change.key, present, file));
-    // A file that does not mention the cache's size leaves it to `admin backends cache`.
-    let is_same_size = present.cache == file.cache;
-    changes.retain(|change| change.key != "cache.size" || (change.after.is_some() && !is_same_size));
+    changes.retain(is_drift);
     if partial.is_none() && !present.credentials.is_empty() {
         mark_node_keys(&mut changes, file);
     }
@@ -323,16 +326,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cache_size_is_drift_only_if_the_file_states_another() {
-        let settings = |cache: &str| {
-            let yaml = format!("backends: [{{name: disk, path: /srv/holdfast}}]\n{cache}");
+    fn cache_size_is_never_drift() {
+        let settings = |more: &str| {
+            let yaml = format!("backends: [{{name: disk, path: /srv/holdfast}}]\n{more}");
             ClusterSettings::read(&yaml).unwrap()
         };
         for (cluster, file, count) in [
             ("cache: {size: auto}", "", 0),
-            ("", "cache: {size: 0}", 0),
-            ("cache: {size: auto}", "cache: {size: 1GiB}", 1),
-            ("cache: {size: auto}", "cache: {size: 0}", 1),
+            ("", "cache: {size: auto}", 0),
+            ("cache: {size: 1GiB}", "cache: {size: auto}", 0),
+            ("cache: {size: auto}", "disk_reserve: 1GiB", 1),
         ] {
             let found = drift(&settings(cluster), &settings(file)).unwrap();
             assert_eq!(found.len(), count, "{cluster} / {file}");

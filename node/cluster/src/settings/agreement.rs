@@ -177,14 +177,17 @@ impl Agreement {
         if own.file.is_standalone {
             return Box::pin(self.reach_standalone(own)).await;
         }
-        tracing::warn!(
-            file = %fingerprint,
-            cluster = %present.fingerprint,
-            revision = present.revision,
-            by = %present.node,
-            "this node's configuration file differs from the cluster settings; using the cluster settings"
-        );
         let others = self.open(&present)?;
+        let changes = others.changes_to(own).unwrap_or_default();
+        if changes.is_empty() || changes.iter().any(super::adopted::is_drift) {
+            tracing::warn!(
+                file = %fingerprint,
+                cluster = %present.fingerprint,
+                revision = present.revision,
+                by = %present.node,
+                "this node's configuration file differs from the cluster settings; using the cluster settings"
+            );
+        }
         self.check_backends(&others)?;
         Ok(Agreed::Others(Box::new(others)))
     }
