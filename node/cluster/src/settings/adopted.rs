@@ -205,9 +205,11 @@ fn admission_under(settings: &ClusterSettings) -> Admission {
     }
 }
 
-/// Whether a file should be corrected for this difference. `admin backends cache` changes the cache's size without it.
+/// Whether a file should be corrected for this difference. `admin backends cache` changes the cache's size without it,
+/// and the keys of `alerts` that it omits are left to `admin cluster alerts`.
 pub(super) fn is_drift(change: &SettingChange) -> bool {
-    change.key != "cache.size"
+    let is_omitted_alert_key = change.key.starts_with("alerts.") && change.after.is_none();
+    change.key != "cache.size" && !is_omitted_alert_key
 }
 
 /// Where a node's file differs from the settings. Of a managed file or the environment, only the given keys count.
@@ -324,6 +326,25 @@ impl BackgroundTask for KeepAdopted {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn alerts_are_drift_only_if_the_file_states_others() {
+        let settings = |more: &str| {
+            let yaml = format!("backends: [{{name: disk, path: /srv/holdfast}}]\n{more}");
+            ClusterSettings::read(&yaml).unwrap()
+        };
+        let webhook = "alerts: {url: 'https://a.example/1'}";
+        let all = "alerts: {url: 'https://a.example/1', format: ntfy, heartbeat_url: 'https://b.example/2'}";
+        for (cluster, file, count) in [
+            (all, "", 0),
+            (all, webhook, 0),
+            (all, "alerts: {url: 'https://c.example/3'}", 1),
+            ("", webhook, 1),
+        ] {
+            let found = drift(&settings(cluster), &settings(file)).unwrap();
+            assert_eq!(found.len(), count, "{cluster} / {file}");
+        }
+    }
 
     #[test]
     fn cache_size_is_never_drift() {
