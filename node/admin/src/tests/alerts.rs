@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use api_admin::AdminCaller;
 use api_admin::proto::targets_server::Targets;
 use api_admin::proto::{
-    AlertSetup, GetAlertsRequest, RemoveAlertsRequest, SetAlertsRequest, TestAlertsRequest,
+    AlertSetup, ApplyMode, ApplySettingsRequest, GetAlertsRequest, RemoveAlertsRequest, SetAlertsRequest,
+    TestAlertsRequest,
 };
 use node_cluster::warnings::collect;
+use node_config::ClusterSettings;
 use node_storage::targets::alerts::{AlertMessage, AlertSender, AlertSource};
 use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -186,6 +189,49 @@ async fn a_refused_change_stores_nothing_and_names_no_secret() {
     assert_eq!(*requests.lock(), expected);
     assert_eq!(stored(&admin).await, AlertSetup::default());
     world.finish().await;
+}
+
+#[tokio::test]
+async fn applying_settings_without_alerts_warns() {
+    let (world, admin) = Box::pin(cluster()).await;
+    let (origin, _) = start_receiver().await;
+    let service = admin.service().unwrap();
+    let without_alerts = service.settings().await.unwrap().yaml;
+    let url = format!("{origin}/ok/canary");
+    set(&admin, change(Some(&url), None, None)).await.unwrap();
+    let shown = service.settings().await.unwrap();
+    let caller = AdminCaller::local(None);
+    for (yaml, expected) in [(shown.yaml, false), (without_alerts, true)] {
+        let preview = ApplySettingsRequest {
+            yaml,
+            seen: shown.revision,
+            mode: ApplyMode::Preview.into(),
+            wait_ms: 0,
+        };
+        let (applied, warnings) = collect(Box::pin(service.apply_settings(&caller, preview))).await;
+        applied.unwrap();
+        let has_warned = warnings
+            .iter()
+            .any(|warning| warning.contains("turns alerts off"));
+        assert_eq!(has_warned, expected, "{warnings:?}");
+    }
+    world.finish().await;
+}
+
+#[test]
+fn a_url_with_an_invalid_port_is_refused() {
+    let read = |host: &str| {
+        let yaml = format!("backends: [{{name: m, type: memory}}]\nalerts: {{url: 'https://{host}/canary'}}");
+        ClusterSettings::read(&yaml)
+    };
+    for host in ["a.example", "a.example:8443", "[::1]", "[::1]:8443"] {
+        read(host).unwrap();
+    }
+    let refusal = read("a.example:99999").unwrap_err().to_string();
+    assert!(
+        refusal.contains("invalid port") && !refusal.contains("canary"),
+        "{refusal}"
+    );
 }
 
 #[tokio::test]

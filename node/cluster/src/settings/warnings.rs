@@ -48,6 +48,11 @@ pub fn lost_protection(
                 .to_owned(),
         );
     }
+    if old.alerts.is_some() && new.alerts.is_none() {
+        warnings.push(
+            "this turns alerts off; `holdfast admin cluster alerts set URL` sets them up again".to_owned(),
+        );
+    }
     for class in super::provider_only::opened_to_disks(old, new) {
         warnings.push(format!(
             "class {class} is no longer limited to providers, so its objects can move onto the nodes' disks and be \
