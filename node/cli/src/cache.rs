@@ -175,7 +175,41 @@ fn show(status: &CacheStatus, has_provider: bool) -> String {
             capacity(node.disk_bytes),
         ]);
     }
+    lines.extend(
+        status
+            .nodes
+            .iter()
+            .filter_map(|node| deviation(node, size, has_provider))
+            .map(prose),
+    );
     format!("{}\n\n{}", lines.join("\n"), text(&table))
+}
+
+/// Explains why a node that has applied `size` has another cache than that.
+fn deviation(node: &NodeCapacity, size: &str, has_provider: bool) -> Option<String> {
+    if node.pending {
+        return None;
+    }
+    let name = &node.name;
+    let memory = node.memory_bytes?;
+    let disk = node.disk_bytes?;
+    let is_overridden = match parse_cache_size(size).ok()? {
+        CacheSize::Off => memory > 0 || disk > 0,
+        _ if has_provider && disk == 0 => {
+            return Some(format!(
+                "{name} has no cache on disk; `holdfast admin status` says why, unless it is a gateway or its \
+                 configuration file turns the cache off"
+            ));
+        }
+        CacheSize::Bytes(wanted) if (1..wanted).contains(&disk) => {
+            return Some(format!(
+                "{name} has a smaller cache; its memory or the `cache` keys of its configuration file limit it"
+            ));
+        }
+        CacheSize::Bytes(wanted) => disk > wanted,
+        CacheSize::Auto => false,
+    };
+    is_overridden.then(|| format!("{name} follows the `cache` keys of its configuration file instead"))
 }
 
 #[cfg(test)]
@@ -203,6 +237,24 @@ mod tests {
     }
 
     #[test]
+    fn a_cache_that_differs_from_the_setting_is_explained() {
+        let explain = |size: &str, disk: u64, has_provider: bool| {
+            let node = NodeCapacity {
+                disk_bytes: Some(disk),
+                ..node("a", true, "auto")
+            };
+            deviation(&node, size, has_provider).unwrap_or_default()
+        };
+        assert!(explain("off", 0, true).contains("follows the `cache` keys"));
+        assert!(explain("128MiB", 256 << 20, true).contains("follows the `cache` keys"));
+        assert!(explain("512MiB", 256 << 20, true).contains("has a smaller cache"));
+        assert!(explain("3072GiB", 0, true).contains("has no cache on disk"));
+        assert_eq!(explain("3072GiB", 0, false), "");
+        assert_eq!(explain("200MiB", 200 << 20, true), "");
+        assert_eq!(explain("auto", 1 << 30, true), "");
+    }
+
+    #[test]
     fn output_marks_late_and_unreachable_nodes() {
         let status = CacheStatus {
             usage: CacheUsage {
@@ -225,6 +277,8 @@ mod tests {
             .join(" ");
         let expected = format!(
             "cache size: auto cache hit rate: 75% of the bytes read; saved {} and 6 requests, worth 1.50 EUR \
+             a has no cache on disk; `holdfast admin status` says why, unless it is a gateway or its configuration \
+             file turns the cache off \
              NODE MEMORY DISK a 64 MiB off b (not yet applied) 64 MiB off c {UNKNOWN} {UNKNOWN}",
             bytes(3 << 20)
         );
