@@ -215,6 +215,10 @@ impl std::fmt::Debug for ObjectBody {
 impl Reading {
     /// The memory with which a client's read can finish stepwise; `None` if it must reserve its worst case.
     fn floor(&self, length: u64) -> Option<u64> {
+        // `can_step` also holds for a provider that is not attached, whose data only the chunk store can serve.
+        if self.may_find_chunks() {
+            return None;
+        }
         let can_step = |piece: &PieceRead| self.source.reader.can_step(piece);
         let applies =
             length > SHORT_READ && self.source.is_for_client() && self.unopened.pieces.iter().all(can_step);

@@ -284,6 +284,20 @@ async fn an_outage_fails_a_partly_cached_read_before_its_first_byte() {
     fixture.world.shutdown().await;
 }
 
+/// As after a start during the provider's outage.
+#[tokio::test]
+async fn a_cached_download_needs_no_attached_provider() {
+    let fixture = Fixture::new(Options::default()).await;
+    let world = &fixture.world;
+    fixture.read_all().await;
+    world.attached.remove(world.backends[0].id);
+    assert_eq!(fixture.read_all().await, (0, 0));
+
+    world.chunks.remove(fixture.blob(), CHUNKS - 1);
+    world.open("k", 0..LENGTH).await.unwrap_err();
+    fixture.world.shutdown().await;
+}
+
 #[tokio::test]
 async fn a_seek_starts_slowly_at_the_first_miss() {
     let fixture = Fixture::new(Options::default()).await;
