@@ -257,6 +257,43 @@ async fn status_does_not_count_on_a_provider_that_died_while_idle() {
 }
 
 #[tokio::test]
+async fn slow_status_does_not_count_on_a_hanging_provider() {
+    let world = World::with(Options::two_copies()).await;
+    world.change_policy(|policy| {
+        policy.backends[0].is_provider = true;
+        policy.backends[1].is_provider = true;
+    });
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    assert_eq!(health(&world).await.survivable_backend_failures, Some(1));
+
+    // Both stall, because the read may start at either.
+    let stalls = [0, 1].map(|index| {
+        let script = &world.backends[index].script;
+        (script, script.on(Operation::Get, When::Always, Fault::Stall))
+    });
+    let assess = async {
+        let hang = async {
+            while !world.backends.iter().any(|one| world.attached.hangs(one.id)) {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), hang).await.unwrap();
+        let service = admin_service(&world);
+        let (_, health) = Box::pin(service.assess_for(Caller::Monitor)).await;
+        for (script, rule) in stalls {
+            script.end(rule);
+            script.release().await;
+        }
+        health
+    };
+    let (read, hanging) = tokio::join!(Box::pin(world.get("k")), Box::pin(assess));
+    read.unwrap();
+    assert_eq!(hanging.survivable_backend_failures, Some(0));
+    assert_eq!((hanging.under_replicated_blobs, hanging.unreadable_blobs), (0, 0));
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn status_gives_the_age_of_what_it_knows_of_providers() {
     let world = World::new().await;
     world.put("k", &bytes(1, 100)).await.unwrap();

@@ -200,7 +200,8 @@ impl<'a> Findings<'a> {
         let affordable = holders.within_budget(self.service, self.view, backends)?;
         let readable = affordable
             .without(&self.cut_off_disks())
-            .without(&self.failed_probes());
+            .without(&self.failed_probes())
+            .without(&self.hanging_providers());
         self.certainty = self.certainty_of(census, &affordable, &readable);
         let trusted = self.rechecks(&readable)?;
         let policy = self.service.backends.policy();

@@ -51,6 +51,12 @@ impl Findings<'_> {
             .collect()
     }
 
+    /// The providers at which this node's reads hang. They look usable until several of those reads have timed out.
+    pub(super) fn hanging_providers(&self) -> Vec<BackendId> {
+        let ids = self.facts.backends.iter().map(|(id, _)| *id);
+        ids.filter(|id| self.service.backends.hangs(*id)).collect()
+    }
+
     /// The providers that deny reads to a node for which they look usable, because its writes succeed.
     pub(super) fn refusing_reads(&self) -> Vec<BackendId> {
         let own = &self.service.backends;
