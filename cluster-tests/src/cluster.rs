@@ -174,6 +174,17 @@ impl Cluster {
         }
     }
 
+    /// Lets the nodes reach each other's caches, which are dialed at the advertised addresses. Those connections bypass
+    /// the mesh. Call it before the first start of a cluster without node disks.
+    pub fn advertise_peer_ports(&self) {
+        for (number, node) in self.nodes.iter().enumerate() {
+            node.configure(
+                &format!("advertise_addr: \"127.0.0.1:{}\"", number + 1),
+                &format!("advertise_addr: \"{}\"", self.peer_ports[number].address()),
+            );
+        }
+    }
+
     /// Has each node that runs read its file again.
     pub async fn reload(&self) {
         for node in self.nodes.iter().filter(|node| node.is_started()) {

@@ -105,6 +105,7 @@ async fn slow_a_hung_or_killed_home_is_a_miss() {
 async fn a_gateway_prefix_leaves_the_other_nodes_their_disk_tiers() {
     let store = Store::s3("far");
     let mut cluster = Cluster::prepare_over(NODES, &[&store], SMALLEST).await;
+    cluster.advertise_peer_ports();
     for node in 0..NODES {
         cluster
             .node(node)
@@ -117,6 +118,7 @@ async fn a_gateway_prefix_leaves_the_other_nodes_their_disk_tiers() {
 
 async fn start(store: &Store) -> Cluster {
     let mut cluster = Cluster::prepare_over(NODES, &[store], SMALLEST).await;
+    cluster.advertise_peer_ports();
     run_with_cache(&mut cluster).await;
     cluster.client(0).put("/bucket", "").await.expect(200);
     cluster
