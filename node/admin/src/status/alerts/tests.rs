@@ -86,6 +86,28 @@ fn starts_after_a_minute_and_ends_after_five_quiet_ones() {
 }
 
 #[test]
+fn providers_in_one_finding_start_and_end_separately() {
+    let failing = |names: &[&str], node: &str| {
+        Finding::new(Code::ProviderFailing, format!("{} failing", names.join(" and ")))
+            .about_backends(names.iter().map(ToString::to_string).collect())
+            .on_node(node)
+    };
+    let mut leader = Leader::new();
+    assert_eq!(leader.assess(5, &[failing(&["east"], "a")]), [PROVIDER_STARTED]);
+    assert_eq!(
+        leader.assess(5, &[failing(&["east"], "a"), failing(&["east"], "b")]),
+        []
+    );
+    let both = [failing(&["east", "west"], "a")];
+    assert_eq!(leader.assess(5, &both), [PROVIDER_STARTED]);
+    assert_eq!(leader.assess(25, &[failing(&["west"], "a")]), [PROVIDER_ENDED]);
+    assert!(leader.delivered[0].facts[0].starts_with("No longer true of east: "));
+    assert_eq!(leader.assess(25, &[]), [PROVIDER_ENDED]);
+    assert_eq!(leader.assess(5, &both), [PROVIDER_STARTED]);
+    assert_eq!(leader.delivered[0].facts, ["node a: east and west failing"]);
+}
+
+#[test]
 fn flapping_causes_one_message_or_none() {
     for (present, absent, expected) in [(4, 1, 0), (5, 19, 1)] {
         let mut leader = Leader::new();

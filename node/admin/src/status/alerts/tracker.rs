@@ -215,15 +215,17 @@ impl AlertTracker {
         self.alerts
             .values_mut()
             .for_each(|alert| alert.is_present = false);
-        for finding in observation
+        let alerting = observation
             .findings
             .iter()
-            .filter(|finding| finding.code.alerts())
-        {
+            .filter(|finding| finding.code.alerts());
+        let by_subject =
+            alerting.flat_map(|finding| subjects(finding).iter().map(move |subject| (finding, subject)));
+        for (finding, subject) in by_subject {
             let key = AlertKey {
                 code: finding.code,
                 node: finding.node.clone(),
-                subject: finding.subject.clone(),
+                subject: subject.clone(),
             };
             let alert = self
                 .alerts
@@ -403,6 +405,15 @@ impl AlertTracker {
             causes,
             consequences: Vec::new(),
         })
+    }
+}
+
+/// A node reports all its failing providers in one finding, but each provider's outage starts and ends by itself.
+fn subjects(finding: &Finding) -> &[String] {
+    if finding.code == Code::ProviderFailing && !finding.backends.is_empty() {
+        &finding.backends
+    } else {
+        std::slice::from_ref(&finding.subject)
     }
 }
 
