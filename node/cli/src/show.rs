@@ -80,7 +80,8 @@ fn node_table(nodes: &[NodeStatus]) -> Table {
                 if node.reachable {
                     "yes".to_owned()
                 } else {
-                    format!("no, for {}", span(report.age_ms))
+                    // Not the length of the outage: a node that has led since sent this leader no later report.
+                    format!("no (report {} old)", span(report.age_ms))
                 },
                 report.lag.to_string(),
                 report.version.clone(),
@@ -274,6 +275,20 @@ pub(crate) fn object(object: &ObjectStat, shards: &[StoredShard]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unreachable_node_shows_the_age_of_its_report() {
+        let report = api_admin::proto::NodeReport {
+            age_ms: 420_000,
+            ..api_admin::proto::NodeReport::default()
+        };
+        let node = NodeStatus {
+            report: Some(report),
+            ..NodeStatus::default()
+        };
+        let shown = node_table(&[node]).to_string();
+        assert!(shown.contains("no (report 7 min old)"), "{shown}");
+    }
 
     #[test]
     fn removed_backends_come_last() {
