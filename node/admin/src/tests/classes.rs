@@ -246,6 +246,17 @@ async fn health_judges_a_blob_by_its_class() {
 }
 
 #[tokio::test]
+async fn status_mentions_no_shards_without_erasure_coding() {
+    let (world, _) = cluster().await;
+    define(&world, "{name: GLACIER, replication_factor: 2}");
+    world.set_class("a", StorageClass::Glacier).await;
+    let (_, health) = admin_service(&world).assess().await;
+    let what = super::budgets::message(&health, Code::UnderReplicated).unwrap();
+    assert!(!what.contains("shards"), "{what}");
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn status_reports_a_full_class() {
     let (world, _) = cluster().await;
     define(&world, "{name: STANDARD, backends: [memory-1]}");

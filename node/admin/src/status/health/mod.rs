@@ -302,9 +302,12 @@ impl<'a> Findings<'a> {
         self.zones(&spreads);
         self.required_spread(&responding);
         self.offsite(census, &goals);
+        let has_shards = census
+            .placements()
+            .any(|(placement, _)| !placement.layout.codings.is_empty());
         self.report_replicas(
             census.placements().map(|(_, blobs)| blobs).sum(),
-            goals.has_classes(),
+            has_shards,
             &unaffordable,
         );
         self.list.extend(held.findings(&policy.cost.currency));
@@ -312,7 +315,7 @@ impl<'a> Findings<'a> {
         Ok(())
     }
 
-    fn report_replicas(&mut self, total: u64, has_classes: bool, unaffordable: &Unaffordable) {
+    fn report_replicas(&mut self, total: u64, has_shards: bool, unaffordable: &Unaffordable) {
         if unaffordable.blobs > 0 {
             let rows = self.facts.backends.iter();
             let spent = rows.filter(|(id, _)| unaffordable.backends.contains(id));
@@ -327,7 +330,7 @@ impl<'a> Findings<'a> {
         let unreadable = self.health.unreadable_blobs - unaffordable.blobs;
         if unreadable > 0 {
             self.has_unreachable_blobs = true;
-            let shards = if has_classes { " and too few shards" } else { "" };
+            let shards = if has_shards { " and too few shards" } else { "" };
             let what = format!(
                 "{unreadable} of {total} blobs have no reachable replica{shards}; bring their backends back if you can. \
                  `holdfast admin backends lost --without BACKEND` lists the objects"
@@ -336,7 +339,7 @@ impl<'a> Findings<'a> {
         }
         let short = self.health.under_replicated_blobs - self.health.unreadable_blobs;
         if short > 0 {
-            let shards = if has_classes { ", or lack shards" } else { "" };
+            let shards = if has_shards { ", or lack shards" } else { "" };
             let what = format!(
                 "{short} of {total} blobs have fewer reachable replicas than their replication factor{shards}; `holdfast \
                  admin jobs` shows the repair and what it waits for"
