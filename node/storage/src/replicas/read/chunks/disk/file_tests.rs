@@ -315,14 +315,12 @@ fn a_full_queue_drops_chunks_until_it_is_written() {
 }
 
 #[tokio::test]
-async fn slow_a_cold_read_of_48_mib_is_kept_whole() {
+async fn slow_a_read_longer_than_the_queue_is_kept_whole() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start(folder.path(), CacheSize::Bytes(512 * MIB)).await;
     let runs = || (0..48).map(|mebibyte| mebibyte * 16..(mebibyte + 1) * 16);
     for run in runs() {
-        node.put(BLOB, run);
-        // About 50 MB/s.
-        sleep(Duration::from_millis(20)).await;
+        node.write(BLOB, run).await;
     }
     for run in runs() {
         assert_eq!(node.found(BLOB, run.clone()).await, 16, "{run:?}");
