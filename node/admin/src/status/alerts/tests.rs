@@ -108,6 +108,27 @@ fn providers_in_one_finding_start_and_end_separately() {
 }
 
 #[test]
+fn an_unattached_provider_hides_no_other_outage() {
+    let unattached = Finding::new(Code::BackendNotAttached, "east denies access")
+        .about("east")
+        .on_node("a");
+    let failing = |names: &[&str]| {
+        Finding::new(Code::ProviderFailing, format!("{} failing", names.join(" and ")))
+            .about_backends(names.iter().map(ToString::to_string).collect())
+            .on_node("a")
+    };
+    let mut leader = Leader::new();
+    assert_eq!(
+        leader.assess(5, &[unattached.clone(), failing(&["east"])]),
+        [AlertKind::Started(Code::BackendNotAttached)]
+    );
+    assert_eq!(
+        leader.assess(5, &[unattached, failing(&["east", "west"])]),
+        [PROVIDER_STARTED]
+    );
+}
+
+#[test]
 fn flapping_causes_one_message_or_none() {
     for (present, absent, expected) in [(4, 1, 0), (5, 19, 1)] {
         let mut leader = Leader::new();

@@ -127,10 +127,15 @@ impl Alert {
         self.phase == Phase::Sent && now.duration_since(self.last_seen) >= END_AFTER
     }
 
-    fn follows_from(&self, causes: &[Reported<'_>]) -> bool {
-        self.findings
-            .iter()
-            .all(|finding| groups::follows_from(&reported(finding), causes))
+    fn follows_from(&self, key: &AlertKey, causes: &[Reported<'_>]) -> bool {
+        self.findings.iter().all(|finding| {
+            let mut symptom = reported(finding);
+            // The cause of one provider's failure does not explain the others in the same finding.
+            if finding.code == Code::ProviderFailing {
+                symptom.backends = std::slice::from_ref(&key.subject);
+            }
+            groups::follows_from(&symptom, causes)
+        })
     }
 }
 
@@ -283,7 +288,7 @@ impl AlertTracker {
             && open.any(|(other, successor)| {
                 let is_detail = key.is_general() && other.code == key.code;
                 let findings = Vec::from_iter(successor.findings.iter().map(reported));
-                let has_come_true = is_warning && successor.is_present && alert.follows_from(&findings);
+                let has_come_true = is_warning && successor.is_present && alert.follows_from(key, &findings);
                 is_detail || key.has_same_cause(other) || has_come_true
             })
     }
@@ -318,7 +323,7 @@ impl AlertTracker {
             Phase::Sent => !is_news,
         });
         let causes = Vec::from_iter(explaining.flat_map(|other| &other.findings).map(reported));
-        (alert.has_lasted(now) && !alert.follows_from(&causes)).then_some(Phase::Due)
+        (alert.has_lasted(now) && !alert.follows_from(key, &causes)).then_some(Phase::Due)
     }
 
     /// The next message to deliver. One message covers all due, or all ended, alerts of a code.
@@ -359,7 +364,7 @@ impl AlertTracker {
         let following = self
             .alerts
             .iter()
-            .filter(|(_, alert)| alert.is_present && alert.follows_from(&findings));
+            .filter(|(key, alert)| alert.is_present && alert.follows_from(key, &findings));
         let consequences = Vec::from_iter(following.map(|(key, _)| key.clone()));
         findings.extend(self.findings_of(&consequences));
         let mut facts = Vec::new();
