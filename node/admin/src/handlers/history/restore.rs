@@ -13,6 +13,7 @@ use raft_types::history::HistoryChange;
 use raft_types::{BucketId, BucketName, Feature, ObjectKey, Outcome};
 
 use super::plan::{check_name_is_free, scope, until_position};
+use super::restore_log::Stage;
 use super::shared::{check_name, execute, gateway_failed, key_note, loggable, parse};
 use super::{consequences, lookup, partial, preview, restore_log};
 use crate::base::error::Error;
@@ -97,13 +98,25 @@ pub(super) async fn objects(
     // Logged first, because a page that fails or is cancelled may have changed some keys.
     let prefix = loggable(service, &scope.prefix);
     audit!(WARN, "admin.history.restore", %admin, bucket = %scope.bucket.record.name, prefix, at_ms, restores = planned.restored, replaces = planned.replaced, removes = planned.removed, "admin is restoring objects");
-    Box::pin(restore_log::record(service, &scope, &planned, 0)).await;
+    Box::pin(restore_log::record(
+        service,
+        &scope,
+        &planned,
+        Stage::BeforeCommit,
+    ))
+    .await;
     let committed = service.gateway.commit_restore(&scope.bucket, &mut page).await;
     let done = committed.map(|()| progress(&plan, &page)).map_err(gateway_failed);
     let objects = done
         .as_ref()
         .map_or(0, |done| done.restored + done.replaced + done.removed);
-    Box::pin(restore_log::record(service, &scope, &planned, objects)).await;
+    Box::pin(restore_log::record(
+        service,
+        &scope,
+        &planned,
+        Stage::AfterCommit(objects),
+    ))
+    .await;
     done
 }
 

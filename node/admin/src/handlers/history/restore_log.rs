@@ -8,9 +8,11 @@ use node_storage::objects::history::RestoreScope;
 use prost::Message;
 use raft::View;
 use raft_machine::{history, job_rows, queries};
+use raft_types::history::HistoryChange;
 use raft_types::rules::JobRow;
 use raft_types::{BucketId, Feature, MillisUtc, Outcome, limits};
 
+use super::shared::execute;
 use crate::base::error::Error;
 use crate::base::service::AdminService;
 
@@ -20,6 +22,14 @@ const LONGEST_PATH: usize = 900;
 const LONGEST_PAUSE_MS: u64 = 60_000;
 /// Concurrent restores of a bucket compete for its row.
 const ATTEMPTS: usize = 3;
+
+/// When a page is recorded.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Stage {
+    BeforeCommit,
+    /// With the number of objects that the page has changed.
+    AfterCommit(u64),
+}
 
 /// Stored data. The oldest entry is first.
 #[derive(Clone, PartialEq, Message)]
@@ -57,14 +67,16 @@ impl RestoreLog {
     }
 
     /// Adds a page to its restore, and drops the oldest entries that no longer fit.
-    fn add(&mut self, mut page: Entry, now: MillisUtc) {
+    fn add(&mut self, mut page: Entry, stage: Stage, now: MillisUtc) {
         page.at_ms = now.seconds() * 1000;
         page.until_ms = page.at_ms + 1000;
-        let same = self.entries.iter().position(|entry| {
+        // A long commit is no pause.
+        let is_end = stage != Stage::BeforeCommit;
+        let same = self.entries.iter().rposition(|entry| {
             entry.plan == page.plan
                 && entry.path == page.path
                 && entry.is_key == page.is_key
-                && now.0 < entry.until_ms + LONGEST_PAUSE_MS
+                && (is_end || now.0 < entry.until_ms + LONGEST_PAUSE_MS)
         });
         if let Some(index) = same {
             let earlier = self.entries.remove(index);
@@ -97,13 +109,17 @@ pub(super) fn list(tables: &View, bucket: BucketId, earliest: u64) -> Result<Vec
     Ok(restores.collect())
 }
 
-/// Records a page, which has changed `objects` so far. A failure is only logged, because it must not stop a restore.
+/// Records a page. A failure is only logged, because it must not stop a restore.
 pub(super) async fn record(
     service: &AdminService,
     scope: &RestoreScope,
     planned: &RestoreProgress,
-    objects: u64,
+    stage: Stage,
 ) {
+    let objects = match stage {
+        Stage::BeforeCommit => 0,
+        Stage::AfterCommit(objects) => objects,
+    };
     let page = Entry {
         plan: scope.until.index,
         path: (scope.prefix.len() <= LONGEST_PATH).then(|| scope.prefix.clone()),
@@ -113,12 +129,16 @@ pub(super) async fn record(
         objects,
         ..Entry::default()
     };
-    if let Err(error) = Box::pin(store(service, scope.bucket.id, page)).await {
+    if let Err(error) = Box::pin(store(service, scope.bucket.id, page, stage)).await {
         tracing::warn!(bucket = %scope.bucket.record.name, %error, "cannot record a restore; the list of changes may lack it");
     }
 }
 
-async fn store(service: &AdminService, bucket: BucketId, page: Entry) -> Result<(), Error> {
+async fn store(service: &AdminService, bucket: BucketId, page: Entry, stage: Stage) -> Result<(), Error> {
+    if stage == Stage::BeforeCommit {
+        // Only a command advances the cluster's time. Otherwise the entry would begin at a client's last write.
+        execute(service, bucket, HistoryChange::FollowDefault).await?;
+    }
     for _ in 0..ATTEMPTS {
         let page = page.clone();
         let prepared = service.query(move |tables| {
@@ -131,7 +151,7 @@ async fn store(service: &AdminService, bucket: BucketId, page: Entry) -> Result<
             let mut log = RestoreLog::read(tables, bucket)?;
             log.entries
                 .retain(|entry| entry.until_ms > record.expires_before(now).0);
-            log.add(page, now);
+            log.add(page, stage, now);
             let command = job_rows::replace(tables, JobRow::Restores(bucket), log.encode_to_vec())?;
             Ok(Some(command))
         });
@@ -162,7 +182,7 @@ mod tests {
     fn pages_of_one_plan_merge_until_a_pause() {
         let mut log = RestoreLog::default();
         for (plan, now) in [(1, 1_500), (2, 2_000), (1, 3_000), (1, 64_000)] {
-            log.add(page(plan, "a/"), MillisUtc(now));
+            log.add(page(plan, "a/"), Stage::BeforeCommit, MillisUtc(now));
         }
         let spans = log
             .entries
@@ -175,10 +195,24 @@ mod tests {
     }
 
     #[test]
+    fn a_long_commit_extends_the_latest_entry() {
+        let mut log = RestoreLog::default();
+        log.add(page(1, "a/"), Stage::BeforeCommit, MillisUtc(1_000));
+        log.add(page(1, "a/"), Stage::BeforeCommit, MillisUtc(100_000));
+        log.add(page(1, "a/"), Stage::AfterCommit(1), MillisUtc(200_000));
+        let spans = Vec::from_iter(log.entries.iter().map(|entry| [entry.at_ms, entry.until_ms]));
+        assert_eq!(spans, [[1_000, 2_000], [100_000, 201_000]]);
+    }
+
+    #[test]
     fn longest_entry_displaces_older_ones() {
         let mut log = RestoreLog::default();
         for plan in [1, u64::MAX] {
-            log.add(page(plan, &"x".repeat(LONGEST_PATH)), MillisUtc(1 << 50));
+            log.add(
+                page(plan, &"x".repeat(LONGEST_PATH)),
+                Stage::BeforeCommit,
+                MillisUtc(1 << 50),
+            );
         }
         assert_eq!(log.entries.len(), 1);
         assert_eq!(log.entries[0].plan, u64::MAX);
@@ -193,7 +227,7 @@ mod tests {
             remove_new: true,
             ..page(7, "a")
         };
-        log.add(entry, MillisUtc(1_000));
+        log.add(entry, Stage::BeforeCommit, MillisUtc(1_000));
         let expected = [
             10, 19, 8, 7, 16, 232, 7, 24, 208, 15, 34, 1, b'a', 40, 1, 48, 1, 56, 1, 64, 1,
         ];
