@@ -75,7 +75,7 @@ impl Changes {
             @for group in &self.page.removals {
                 @let more = if group.has_more { "+" } else { "" };
                 @let at = time::format(group.at_ms);
-                @let link = self.link("restore-past", &[("time", at.as_str()), ("deleted", deleted.as_str()), ("overwrites", flag(group.deleted == 0))]);
+                @let link = self.link("restore-past", &[("time", at.as_str()), ("deleted", deleted.as_str()), ("overwrites", flag(group.overwritten > 0))]);
                 tr {
                     th scope="row" { (moment(group.at_ms)) }
                     td.number { (span(group.until_ms.saturating_sub(group.at_ms))) }
