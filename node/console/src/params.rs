@@ -53,9 +53,39 @@ impl Params {
         self.0.keys().map(String::as_str)
     }
 
-    /// Empty if the field is missing.
-    pub(crate) fn get(&self, name: &str) -> &str {
+    /// The value as it was sent. Empty if the field is missing.
+    pub(crate) fn verbatim(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
+    }
+
+    /// The value without surrounding spaces, unless they are data in this field. Empty if the field is missing.
+    pub(crate) fn get(&self, name: &str) -> &str {
+        let value = self.verbatim(name);
+        if is_verbatim(name) { value } else { value.trim() }
+    }
+
+    pub(crate) fn required(&self, name: &str) -> Result<&str, Problem> {
+        match self.get(name) {
+            "" => Err(Problem::field(name, "enter a value.")),
+            value => Ok(value),
+        }
+    }
+
+    /// A prefix that a person has typed. People write `/docs/` for the keys that start with `docs/`.
+    pub(crate) fn typed_prefix(&self, name: &str) -> &str {
+        self.verbatim(name).trim().trim_start_matches('/')
+    }
+
+    /// The value without thousands separators.
+    pub(crate) fn number(&self, name: &str) -> String {
+        without_separators(self.verbatim(name).trim())
+    }
+
+    /// Like [`Self::number`], and without a dollar sign.
+    pub(crate) fn price(&self, name: &str) -> String {
+        let text = self.get(name);
+        let amount = text.strip_prefix('$').or_else(|| text.strip_suffix('$'));
+        without_separators(amount.filter(|amount| !amount.is_empty()).unwrap_or(text).trim())
     }
 
     pub(crate) fn text(&self, name: &str) -> String {
@@ -66,17 +96,16 @@ impl Params {
         Some(self.text(name)).filter(|text| !text.is_empty())
     }
 
-    /// Parses a field unless it is empty.
+    /// Parses a field unless it is empty. A number may have thousands separators.
     pub(crate) fn parsed<T, E: ToString>(
         &self,
         name: &str,
         parse: impl FnOnce(&str) -> Result<T, E>,
     ) -> Result<Option<T>, Problem> {
-        let parsed = Some(self.get(name).trim())
-            .filter(|text| !text.is_empty())
-            .map(parse)
-            .transpose();
-        parsed.map_err(|error| Problem::invalid(format!("Invalid {name}: {}", error.to_string())))
+        match self.number(name).as_str() {
+            "" => Ok(None),
+            text => parse(text).map(Some).map_err(|error| Problem::field(name, error)),
+        }
     }
 
     /// The field `seen` works like `If-Match`: `*` matches anything, and a malformed one nothing.
@@ -111,7 +140,92 @@ impl Params {
     }
 }
 
+/// Whether surrounding spaces are data in a field.
+fn is_verbatim(name: &str) -> bool {
+    // Object keys, parts of them, and listing cursors.
+    matches!(name, "key" | "prefix" | "suffix" | "to" | "after")
+        // A search text, a document whose errors give a line, and a password.
+        || matches!(name, "text" | "policy" | "secret_key")
+        || name.starts_with("tag-value-")
+}
+
+/// Removes the commas of a leading number such as `1,000,000`.
+///
+/// Any other comma stays, so that the parser refuses `1,5` or `0,020` instead of reading a much larger number.
+fn without_separators(text: &str) -> String {
+    let end = text.find(|c: char| !c.is_ascii_digit() && c != ',');
+    let (number, rest) = text.split_at(end.unwrap_or(text.len()));
+    let mut groups = number.split(',');
+    let first = groups.next().unwrap_or_default();
+    if (1..=3).contains(&first.len()) && !first.starts_with('0') && groups.all(|group| group.len() == 3) {
+        number.replace(',', "") + rest
+    } else {
+        text.to_owned()
+    }
+}
+
 /// The value of the field `seen` for a form that shows this content.
 pub(crate) fn digest(content: impl AsRef<[u8]>) -> String {
     raft_machine::queries::revision_of(content).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Params;
+
+    fn form(name: &str, value: &str) -> Params {
+        Params([(name.to_owned(), value.to_owned())].into())
+    }
+
+    #[test]
+    fn spaces_are_trimmed_unless_they_are_data() {
+        assert_eq!(form("group", " editors\u{a0}").get("group"), "editors");
+        assert_eq!(form("group", " ").optional("group"), None);
+        for name in ["key", "prefix", "after", "tag-value-3"] {
+            assert_eq!(form(name, " a ").get(name), " a ");
+        }
+    }
+
+    #[test]
+    fn only_thousands_separators_are_removed() {
+        for (typed, read) in [
+            (" 1,000,000 ", "1000000"),
+            ("1,500.5 GB", "1500.5 GB"),
+            ("12", "12"),
+        ] {
+            assert_eq!(form("limit", typed).number("limit"), read);
+        }
+        for typed in [
+            "1,5",
+            "0,020",
+            "1,0000",
+            "1000,000",
+            ",100",
+            "1,",
+            "a,b",
+            "2030-01-01",
+        ] {
+            assert_eq!(form("limit", typed).number("limit"), typed);
+        }
+        let parsed = form("days", "1,000").parsed("days", str::parse::<u32>);
+        assert_eq!(parsed.unwrap(), Some(1000));
+    }
+
+    #[test]
+    fn price_may_have_a_dollar_sign() {
+        for (typed, read) in [("$0.02", "0.02"), ("$ 1,200", "1200"), ("5 $", "5"), ("$", "$")] {
+            assert_eq!(form("price", typed).price("price"), read);
+        }
+    }
+
+    #[test]
+    fn typed_prefix_has_no_leading_slash() {
+        assert_eq!(form("prefix", " /docs/ ").typed_prefix("prefix"), "docs/");
+    }
+
+    #[test]
+    fn blank_required_field_is_named() {
+        let problem = form("name", " ").required("name").unwrap_err();
+        assert_eq!(problem.message, "Invalid name: enter a value.");
+    }
 }

@@ -38,6 +38,35 @@ impl Problem {
         Self::new(StatusCode::BAD_REQUEST, message)
     }
 
+    /// A refusal of the form field `name`. `forms.js` marks that field, and shows its label instead of its name.
+    pub(crate) fn field(name: &str, message: impl ToString) -> Self {
+        Self::invalid(format!("Invalid {name}: {}", message.to_string()))
+    }
+
+    /// Blames the form field `name`, unless a field is named already or no other value could help.
+    pub(crate) fn at(self, name: &str) -> Self {
+        let is_about_input = matches!(
+            self.status,
+            StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND | StatusCode::CONFLICT
+        );
+        let is_stale = self.message.eq_ignore_ascii_case(Seen::STALE);
+        if !is_about_input || is_stale || self.names_field() {
+            return self;
+        }
+        Self {
+            status: self.status,
+            ..Self::field(name, self.message)
+        }
+    }
+
+    fn names_field(&self) -> bool {
+        let named = self
+            .message
+            .strip_prefix("Invalid ")
+            .and_then(|rest| rest.split_once(':'));
+        named.is_some_and(|(name, _)| !name.contains(' '))
+    }
+
     pub(crate) fn internal(message: impl ToString) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     }
@@ -93,6 +122,21 @@ impl From<Error> for Problem {
             ),
             Error::Internal => Self::internal("Something went wrong. This node's log has the cause."),
             other => Self::new(StatusCode::CONFLICT, wording::conflict(&other)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Error, Problem, StatusCode};
+
+    #[test]
+    fn field_is_blamed_only_for_its_value() {
+        let missing = Problem::from(Error::NoSuchBucket).at("to_bucket").at("to");
+        assert_eq!(missing.message, "Invalid to_bucket: This bucket does not exist.");
+        assert_eq!(missing.status, StatusCode::NOT_FOUND);
+        for error in [Error::AccessDenied, Error::OperationAborted, Error::Internal] {
+            assert!(!Problem::from(error).at("name").names_field());
         }
     }
 }

@@ -12,8 +12,13 @@ export function showDependentFields(root) {
 
 /** @param {HTMLFormElement} form */
 export function clearError(form) {
-  form.querySelector(".error")?.replaceChildren();
-  for (const field of form.querySelectorAll("[aria-invalid]")) field.ariaInvalid = null;
+  const place = form.querySelector(".error");
+  place?.replaceChildren();
+  if (place) form.querySelector("[data-error-place]")?.replaceWith(place);
+  for (const field of form.querySelectorAll("[aria-invalid]")) {
+    field.ariaInvalid = null;
+    field.ariaDescribedByElements = null;
+  }
 }
 
 /**
@@ -32,6 +37,27 @@ function pointAt(editor, message) {
 }
 
 /**
+ * Marks and focuses a field, and moves the form's error below it.
+ * @param {HTMLElement} field
+ * @param {Element} place
+ * @param {string} reason
+ */
+function markField(field, place, reason) {
+  const label = field.closest(".choices") ?? field.closest("label");
+  const title = [...(label?.childNodes ?? [])].find((node) => node.textContent?.trim());
+  place.textContent = `${title?.textContent}:${reason}`;
+  // `clearError` puts the error back here.
+  const marker = Object.assign(document.createElement("span"), { hidden: true });
+  marker.dataset.errorPlace = "";
+  place.replaceWith(marker);
+  (label?.closest(".pair") ?? label)?.after(place);
+  for (let fold = field.closest("details"); fold; fold = fold.parentElement?.closest("details") ?? null) fold.open = true;
+  field.ariaInvalid = "true";
+  field.ariaDescribedByElements = [place];
+  field.focus();
+}
+
+/**
  * Shows an error in a form. "Invalid NAME:" at its start marks that field, and is replaced with the field's label.
  * @param {HTMLFormElement} form
  * @param {string} message
@@ -40,16 +66,13 @@ function pointAt(editor, message) {
 export function showError(form, message) {
   const place = form.querySelector(".error");
   if (!place || !form.isConnected || form.closest("dialog:not([open])")) return false;
-  const [start, name] = /^Invalid ([\w-]+):/.exec(message) ?? ["", ""];
-  const field = form.querySelector(`label:not(.check) > [name="${name}"]`);
+  clearError(form);
+  const [start, name] = /^Invalid ([\w.-]+):/.exec(message) ?? ["", ""];
+  const field = [...form.querySelectorAll(`label [name="${name}"]`)].find((named) => !named.closest("[hidden]"));
   place.textContent = message;
   // A refresh keeps an edited form, and so its error.
   form.setAttribute("data-edited", "");
-  if (field instanceof HTMLElement) {
-    place.textContent = `${field.parentNode?.firstChild?.textContent}:${message.slice(start.length)}`;
-    field.ariaInvalid = "true";
-    field.focus();
-  }
+  if (field instanceof HTMLElement) markField(field, place, message.slice(start.length));
   const editor = form.querySelector("textarea");
   if (editor) pointAt(editor, message);
   place.scrollIntoView({ block: "nearest" });
