@@ -61,6 +61,12 @@ pub(crate) enum Row {
     LargePuts,
     #[value(name = "get-1m")]
     LargeGets,
+    #[value(name = "get-1m-first")]
+    FirstGets,
+    #[value(name = "put-8m")]
+    Puts8m,
+    #[value(name = "put-16m")]
+    Puts16m,
     #[value(name = "put-256m")]
     HugePuts,
     #[value(name = "get-256m")]
@@ -75,6 +81,9 @@ impl Row {
             Self::SerialPuts => Workload::new("PUT", KIB_4, 1),
             Self::LargePuts => Workload::new("PUT", MIB, 8),
             Self::LargeGets => Workload::new("GET", MIB, 8),
+            Self::FirstGets => Workload::first_reads(MIB, 8),
+            Self::Puts8m => Workload::new("PUT", 8 * MIB, 8),
+            Self::Puts16m => Workload::new("PUT", 16 * MIB, 8),
             Self::HugePuts => Workload::new("PUT", 256 * MIB, 1),
             Self::HugeGets => Workload::new("GET", 256 * MIB, 1),
         }
@@ -281,6 +290,8 @@ mod tests {
         for (name, title) in [
             ("put-4k", "PUT 4 KiB, 32 clients"),
             ("put-4k-serial", "PUT 4 KiB, 1 client"),
+            ("get-1m-first", "GET 1 MiB, 8 clients, first read"),
+            ("put-16m", "PUT 16 MiB, 8 clients"),
             ("get-256m", "GET 256 MiB, 1 client"),
         ] {
             assert_eq!(Row::from_str(name, false).unwrap().workload().to_string(), title);

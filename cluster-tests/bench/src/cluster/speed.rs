@@ -21,11 +21,15 @@ use crate::suite::{Plan, SuiteError, noise};
 
 /// The rows in the order of a round, each with Holdfast's rate as a multiple of MinIO's. Large writes come last, so
 /// that their aftermath slows no other row.
-const TARGETS: [(Row, Goal); 5] = [
+const TARGETS: [(Row, Goal); 9] = [
     (Row::SmallGets, Goal::AtLeast(5.0)),
     (Row::LargeGets, Goal::AtLeast(2.0)),
     (Row::SmallPuts, Goal::AtLeast(3.0)),
+    (Row::FirstGets, Goal::None),
     (Row::HugeGets, Goal::AtLeast(1.4)),
+    (Row::LargePuts, Goal::AtLeast(1.5)),
+    (Row::Puts8m, Goal::AtLeast(1.2)),
+    (Row::Puts16m, Goal::AtLeast(1.2)),
     (Row::HugePuts, Goal::None),
 ];
 const HUGE_PUT_OF_DISK: Goal = Goal::AtLeast(0.9);

@@ -19,6 +19,8 @@ use crate::suite::{KIB_4, MIB, SuiteError, checked, noise};
 const MAX_SECONDS: u64 = 2;
 /// Bytes of the objects that a GET workload reads, unless their number would be out of bounds.
 const READ_BYTES: usize = 64 * MIB;
+/// Bytes of the objects that are read only once: enough for a round of about a second.
+const FIRST_READ_BYTES: usize = 512 * MIB;
 /// One per node, so that not every object has a replica on the node that serves it.
 const MIN_READ_OBJECTS: usize = 3;
 const MAX_READ_OBJECTS: usize = 1_000;
@@ -41,6 +43,8 @@ pub(super) struct Workload {
     pub(super) method: &'static str,
     pub(super) size: usize,
     pub(super) clients: usize,
+    /// Each object is read once, right after the PUTs of all of them.
+    is_first_read: bool,
 }
 
 impl Workload {
@@ -49,6 +53,14 @@ impl Workload {
             method,
             size,
             clients,
+            is_first_read: false,
+        }
+    }
+
+    pub(super) const fn first_reads(size: usize, clients: usize) -> Self {
+        Self {
+            is_first_read: true,
+            ..Self::new("GET", size, clients)
         }
     }
 
@@ -64,6 +76,7 @@ impl Workload {
             method,
             size,
             clients,
+            is_first_read,
         } = self;
         let requests = |method: &str, count: usize, until: Until| {
             let paths = (0..count).map(|n| format!("/{BUCKET}/{size}-{clients}-{count}/{n}"));
@@ -79,10 +92,19 @@ impl Workload {
         )?;
         let mut first_read = None;
         let keys = if method == "GET" {
-            let count = (READ_BYTES / size).clamp(MIN_READ_OBJECTS, MAX_READ_OBJECTS);
+            let bytes = if is_first_read {
+                FIRST_READ_BYTES
+            } else {
+                READ_BYTES
+            };
+            let count = (bytes / size).clamp(MIN_READ_OBJECTS, MAX_READ_OBJECTS);
             checked("write objects", requests("PUT", count, Until::AllSent).run()?)?;
             let reads = requests("GET", count, Until::AllSent);
-            first_read = Some(Box::new(Sample::take("warm the caches", reads, pids)?));
+            let sample = Sample::take("read each object", reads, pids)?;
+            if is_first_read {
+                return Ok(sample);
+            }
+            first_read = Some(Box::new(sample));
             count
         } else {
             seconds as usize * KEYS_PER_SECOND / size.div_ceil(MIB)
@@ -104,7 +126,12 @@ impl fmt::Display for Workload {
             format!("{} KiB", self.size >> 10)
         };
         let plural = if self.clients == 1 { "" } else { "s" };
-        write!(f, "{} {size}, {} client{plural}", self.method, self.clients)
+        let suffix = if self.is_first_read { ", first read" } else { "" };
+        write!(
+            f,
+            "{} {size}, {} client{plural}{suffix}",
+            self.method, self.clients
+        )
     }
 }
 
