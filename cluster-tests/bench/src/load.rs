@@ -12,6 +12,7 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 use crate::cpu::CpuClock;
+use crate::endpoint::{Endpoint, Tls};
 use crate::wire::{Connection, WireError};
 
 /// Latencies from one microsecond to two minutes with three significant digits.
@@ -21,6 +22,8 @@ const HIGHEST_LATENCY_US: u64 = 120_000_000;
 pub(crate) struct Load {
     /// Where the clients connect; clients are dealt out over them in turn.
     pub(crate) addresses: Vec<SocketAddr>,
+    /// How they connect.
+    pub(crate) tls: Tls,
     /// Clients that send at the same time.
     pub(crate) clients: usize,
     /// When to stop.
@@ -89,19 +92,23 @@ impl Load {
     async fn measure(self: Rc<Self>) -> Result<Outcome, WireError> {
         let mut connections = Vec::with_capacity(self.clients);
         for client in 0..self.clients {
-            let address = self.addresses[client % self.addresses.len()];
-            connections.push((address, Connection::open(address).await?));
+            let endpoint = Endpoint {
+                address: self.addresses[client % self.addresses.len()],
+                tls: self.tls.clone(),
+            };
+            let connection = Connection::open(&endpoint).await?;
+            connections.push((endpoint, connection));
         }
         let cpu = CpuClock::of_this_process();
         let started = Instant::now();
         let next = Rc::new(Cell::new(0));
         let clients: Vec<_> = connections
             .into_iter()
-            .map(|(address, connection)| {
+            .map(|(endpoint, connection)| {
                 let load = Rc::clone(&self);
                 let next = Rc::clone(&next);
                 tokio::task::spawn_local(
-                    async move { load.client(address, connection, &next, started).await },
+                    async move { load.client(&endpoint, connection, &next, started).await },
                 )
             })
             .collect();
@@ -117,7 +124,7 @@ impl Load {
 
     async fn client(
         &self,
-        address: SocketAddr,
+        endpoint: &Endpoint,
         mut connection: Connection,
         next: &Cell<usize>,
         started: Instant,
@@ -146,7 +153,7 @@ impl Load {
                 Ok(answer) => tally.failed(format!("status {}", answer.status)),
                 Err(error) => {
                     tally.failed(error.to_string());
-                    match Connection::open(address).await {
+                    match Connection::open(endpoint).await {
                         Ok(fresh) => connection = fresh,
                         Err(_) => return tally,
                     }

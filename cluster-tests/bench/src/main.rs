@@ -5,6 +5,7 @@
 
 mod cluster;
 mod cpu;
+mod endpoint;
 mod load;
 mod operations;
 mod pass_through;
@@ -79,6 +80,9 @@ struct SuiteArguments {
     /// Run only these servers in the peers benchmark (comma-separated). Without minio, speed omits it too.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Server::value_variants().to_vec())]
     servers: Vec<Server>,
+    /// Connect to Holdfast and MinIO over TLS in the speed benchmark.
+    #[arg(long)]
+    tls: bool,
     /// Run only these rows of the distant benchmark (comma-separated).
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = DistantRow::value_variants().to_vec())]
     distant_rows: Vec<DistantRow>,
@@ -121,6 +125,7 @@ fn run_suite(arguments: SuiteArguments) -> ExitCode {
         buckets,
         rows,
         servers,
+        tls,
         distant_rows,
         profile,
         mebibytes,
@@ -140,6 +145,7 @@ fn run_suite(arguments: SuiteArguments) -> ExitCode {
         buckets,
         rows,
         servers,
+        tls,
         distant_rows,
         profile,
         mebibytes,

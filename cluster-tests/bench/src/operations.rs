@@ -103,6 +103,7 @@ impl<'a> Subject<'a> {
                 clients: CLIENTS,
                 until,
                 pace: None,
+                tls: None,
                 requests,
             }
             .run()?,

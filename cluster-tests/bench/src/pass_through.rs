@@ -83,6 +83,7 @@ fn send(
             clients,
             until,
             pace: None,
+            tls: None,
             requests,
         }
         .run()?,

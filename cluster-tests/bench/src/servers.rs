@@ -2,7 +2,7 @@
 //! a separate process with its own directory and ports, and is stopped by process id.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use cluster_tests_kit::process::{Process, signal};
 use cluster_tests_kit::wait;
 
+use crate::endpoint::{BlockingStream, Endpoint, Tls};
 use crate::suite::{ACCESS_KEY, SECRET_KEY};
 
 /// How long a server may take until it answers.
@@ -85,6 +86,8 @@ pub(crate) struct Holdfast {
     begun: Instant,
     /// Where it serves S3.
     pub(crate) address: SocketAddr,
+    /// How clients connect there.
+    pub(crate) tls: Tls,
     /// Where it serves metrics.
     pub(crate) metrics_address: SocketAddr,
     /// From start of the process until it was ready.
@@ -189,10 +192,19 @@ impl Holdfast {
         Ok(Holdfast {
             process,
             address,
+            tls: None,
             metrics_address: address,
             begun,
             ready_after: Duration::ZERO,
         })
+    }
+
+    /// Where and how clients connect.
+    pub(crate) fn endpoint(&self) -> Endpoint {
+        Endpoint {
+            address: self.address,
+            tls: self.tls.clone(),
+        }
     }
 
     /// The process id.
@@ -235,7 +247,7 @@ impl Holdfast {
         let limit = START_LIMIT.saturating_sub(self.begun.elapsed());
         let ready = wait::blocking(limit, POLL, || match self.process.0.try_wait() {
             Ok(Some(_)) => Some(false),
-            _ => (status_of(self.address, "/health/ready") == Some(200)).then_some(true),
+            _ => (status_of(self.endpoint(), "/health/ready") == Some(200)).then_some(true),
         });
         if ready != Some(true) {
             let _ = self.process.0.kill();
@@ -313,28 +325,24 @@ fn start_nginx(folder: &Path, server: &str) -> Result<Process, ServerError> {
 }
 
 /// Asks for a page over a connection of its own; the status, or `None` where nobody answers.
-pub(crate) fn status_of(address: SocketAddr, path: &str) -> Option<u16> {
+pub(crate) fn status_of(endpoint: impl Into<Endpoint>, path: &str) -> Option<u16> {
     let mut line = String::new();
-    ask(address, path)?.read_line(&mut line).ok()?;
+    ask(&endpoint.into(), path)?.read_line(&mut line).ok()?;
     line.split(' ').nth(1)?.parse().ok()
 }
 
 /// A page with its head, as text.
 fn page(address: SocketAddr, path: &str) -> Option<String> {
     let mut text = String::new();
-    std::io::Read::read_to_string(&mut ask(address, path)?, &mut text).ok()?;
+    std::io::Read::read_to_string(&mut ask(&address.into(), path)?, &mut text).ok()?;
     Some(text)
 }
 
-fn ask(address: SocketAddr, path: &str) -> Option<BufReader<std::net::TcpStream>> {
-    use std::io::Write;
-    let mut stream = std::net::TcpStream::connect_timeout(&address, Duration::from_secs(1)).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
-    write!(
-        stream,
-        "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"
-    )
-    .ok()?;
+fn ask(endpoint: &Endpoint, path: &str) -> Option<BufReader<Box<dyn BlockingStream>>> {
+    let mut stream = endpoint.connect_blocking(Duration::from_secs(5)).ok()?;
+    let address = endpoint.address;
+    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).ok()?;
     Some(BufReader::new(stream))
 }
 
@@ -357,7 +365,6 @@ pub(crate) fn write_master_key(path: &Path) -> Result<(), ServerError> {
 
 /// Writes a file that only its owner may read: it holds a key or a secret.
 fn write_private(path: &Path, content: &[u8]) -> Result<(), ServerError> {
-    use std::io::Write;
     use std::os::unix::fs::OpenOptionsExt;
     let mut file = fs::OpenOptions::new()
         .create(true)

@@ -348,6 +348,7 @@ impl<'a> Suite<'a> {
             clients,
             until,
             pace: None,
+            tls: None,
             requests: Requests { heads, block, repeat },
         };
         checked("measure", load.run()?)
@@ -364,6 +365,7 @@ impl<'a> Suite<'a> {
             clients: 1,
             until: Until::AllSent,
             pace: None,
+            tls: None,
             requests,
         };
         checked("send one large body", load.run()?)
@@ -383,6 +385,7 @@ impl<'a> Suite<'a> {
             clients,
             until: Until::AllSent,
             pace: None,
+            tls: None,
             requests,
         };
         checked(step, load.run()?)

@@ -144,6 +144,8 @@ pub(crate) struct Plan {
     pub(crate) rows: Vec<Row>,
     /// The columns of [`Part::Peers`].
     pub(crate) servers: Vec<Server>,
+    /// Whether the clients of [`Part::Speed`] use TLS.
+    pub(crate) tls: bool,
     /// The rows of [`Part::Distant`].
     pub(crate) distant_rows: Vec<DistantRow>,
     /// The network of [`Part::Distant`].

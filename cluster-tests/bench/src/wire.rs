@@ -1,10 +1,9 @@
 //! A minimal HTTP/1.1 client for one keep-alive connection. It parses only the status and the length, to keep its
 //! own overhead out of the measurement.
 
-use std::net::SocketAddr;
-
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+
+use crate::endpoint::{AsyncStream, Endpoint};
 
 /// A response head longer than this is refused; servers under test send a few hundred bytes.
 const MAX_HEAD: usize = 16 * 1024;
@@ -36,17 +35,15 @@ pub(crate) struct Answer {
 
 /// One keep-alive connection.
 pub(crate) struct Connection {
-    stream: TcpStream,
+    stream: Box<dyn AsyncStream>,
     buffer: Vec<u8>,
     filled: usize,
 }
 
 impl Connection {
-    pub(crate) async fn open(address: SocketAddr) -> Result<Connection, WireError> {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
+    pub(crate) async fn open(endpoint: &Endpoint) -> Result<Connection, WireError> {
         Ok(Connection {
-            stream,
+            stream: endpoint.connect().await?,
             buffer: vec![0; READ_BUFFER],
             filled: 0,
         })
@@ -71,6 +68,7 @@ impl Connection {
                 self.stream.write_all(block).await?;
             }
         }
+        self.stream.flush().await?;
         self.answer(head.starts_with(b"HEAD")).await
     }
 

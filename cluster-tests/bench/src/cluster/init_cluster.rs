@@ -1,6 +1,6 @@
 //! The three-node cluster that `holdfast init` and `holdfast join` set up, with its configuration unchanged.
 //!
-//! It serves plain HTTP, like the servers that it is compared with.
+//! Unless [`InitOptions`] say otherwise, it serves plain HTTP, like the servers that it is compared with.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -15,6 +15,7 @@ use cluster_tests_provider::BUCKET;
 use super::nodes::{free_addresses, name};
 use super::{HOST, head, send_all};
 use crate::cpu;
+use crate::endpoint::{Endpoint, trusting};
 use crate::presign::Presigner;
 use crate::report::{Figure, Goal};
 use crate::servers::Holdfast;
@@ -23,6 +24,12 @@ use crate::suite::SuiteError;
 /// Limit for each step of the setup, and for an election.
 const LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
+
+/// Options of `holdfast init`.
+#[derive(Clone, Copy, Default)]
+pub(super) struct InitOptions {
+    pub(super) tls: bool,
+}
 
 /// Three running nodes with an empty [`BUCKET`].
 pub(super) struct InitCluster {
@@ -41,6 +48,7 @@ pub(super) struct Machine {
     admin: SocketAddr,
     /// `None` for a baseline of release 0.7.0 or earlier, which has plain HTTP and metrics on the S3 port by default.
     metrics: Option<SocketAddr>,
+    options: InitOptions,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,13 +60,30 @@ pub(super) struct Leader {
 impl InitCluster {
     /// Replaces the directory `init` in `disk` with a new cluster.
     pub(super) fn start(binary: &Path, disk: &Path) -> Result<Self, SuiteError> {
-        Self::start_with(binary, disk, |_| Command::new(binary))
+        Self::start_with_options(binary, disk, InitOptions::default())
+    }
+
+    pub(super) fn start_with_options(
+        binary: &Path,
+        disk: &Path,
+        options: InitOptions,
+    ) -> Result<Self, SuiteError> {
+        Self::launch(binary, disk, options, |_| Command::new(binary))
     }
 
     /// Like [`start`](Self::start). `launcher` gets a node's directory and returns the command that runs `binary`.
     pub(super) fn start_with(
         binary: &Path,
         disk: &Path,
+        launcher: impl Fn(&Path) -> Command,
+    ) -> Result<Self, SuiteError> {
+        Self::launch(binary, disk, InitOptions::default(), launcher)
+    }
+
+    fn launch(
+        binary: &Path,
+        disk: &Path,
+        options: InitOptions,
         launcher: impl Fn(&Path) -> Command,
     ) -> Result<Self, SuiteError> {
         let folder = std::path::absolute(disk.join("init"))?;
@@ -75,6 +100,7 @@ impl InitCluster {
             peer: addresses[3 + number],
             admin: addresses[6 + number],
             metrics: has_metrics_option.then_some(addresses[9 + number]),
+            options,
         });
         let signer = set_up(binary, &machines)?;
         let mut nodes = Vec::new();
@@ -92,7 +118,7 @@ impl InitCluster {
         let create = head(&cluster.signer, "PUT", &format!("/{BUCKET}"), 0);
         send_all(
             "create the bucket",
-            cluster.leader()?.address,
+            cluster.leader_endpoint()?,
             vec![create],
             Vec::new(),
         )?;
@@ -158,6 +184,12 @@ impl InitCluster {
             .try_for_each(|machine| fs::remove_dir_all(&machine.folder))
     }
 
+    pub(super) fn leader_endpoint(&self) -> Result<Endpoint, SuiteError> {
+        let address = self.leader()?.address;
+        let leader = self.nodes.iter().find(|node| node.address == address);
+        leader.map(Holdfast::endpoint).ok_or(SuiteError::NoLeader)
+    }
+
     /// Waits for a leader. Reads the logs, because `/metrics` crashes a node under Valgrind 3.19: rustix reads the
     /// vDSO, which Valgrind unmaps.
     pub(super) fn leader(&self) -> Result<Leader, SuiteError> {
@@ -195,6 +227,9 @@ impl Machine {
     fn serve(&self, command: Command) -> Result<Holdfast, SuiteError> {
         let mut node = Holdfast::serve(command, &self.config(), &self.folder, self.s3)?;
         node.metrics_address = self.metrics.unwrap_or(self.s3);
+        if self.options.tls {
+            node.tls = Some(trusting(&self.folder.join("config/keys/ca.crt"))?);
+        }
         Ok(node)
     }
 
@@ -230,7 +265,11 @@ impl Machine {
 fn set_up(binary: &Path, machines: &[Machine; 3]) -> Result<Presigner, SuiteError> {
     let [first, others @ ..] = machines;
     let mut init = vec!["init"];
-    init.extend(first.metrics.map(|_| "--no-tls"));
+    if first.options.tls {
+        init.push("--tls");
+    } else {
+        init.extend(first.metrics.map(|_| "--no-tls"));
+    }
     let mut processes = vec![first.spawn_setup(binary, &init)?];
     let invitations = wait::blocking(LIMIT, POLL, || {
         let printed = first.read("setup.out");

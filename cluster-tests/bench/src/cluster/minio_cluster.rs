@@ -1,15 +1,17 @@
 //! Three distributed MinIO nodes with one drive each.
 
-use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use std::{fs, io};
 
 use cluster_tests_kit::process::Process;
 use cluster_tests_kit::wait;
 use cluster_tests_provider::programs;
 
+use super::peers::PeerRun;
+use crate::endpoint::{Endpoint, Tls, trusting};
 use crate::servers::status_of;
 use crate::suite::{ACCESS_KEY, SECRET_KEY, SuiteError};
 
@@ -19,16 +21,23 @@ const PORTS: [u16; 3] = [9001, 9002, 9003];
 /// Succeeds once the other two nodes form a write quorum, so no round starts with a drive offline.
 const HEALTH: &str = "/minio/health/cluster?maintenance=true";
 /// A name and 32 bytes in Base64, for the built-in KMS.
-const KMS_KEY: &str = "bench:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
+pub(super) const KMS_KEY: &str = "bench:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 const START_LIMIT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(100);
 
-/// Returns one node's address and the processes. Needs a private network namespace that has [`ADDRESS`].
-pub(super) fn start(folder: &Path, has_kms: bool) -> Result<(SocketAddr, Vec<Process>), SuiteError> {
+/// Returns one node's endpoint and the processes. Needs a private network namespace that has [`ADDRESS`].
+pub(super) fn start(run: &PeerRun) -> Result<(Endpoint, Vec<Process>), SuiteError> {
+    let folder = run.folder.as_path();
+    let tls = if run.tls {
+        create_certificate(folder)?
+    } else {
+        None
+    };
+    let scheme = if run.tls { "https" } else { "http" };
     let program = programs::find("minio").ok_or(SuiteError::NoMinio)?;
     let log = folder.join("minio.log");
     let addresses = PORTS.map(|port| SocketAddr::from((ADDRESS, port)));
-    let drives = PORTS.map(|port| format!("http://{ADDRESS}:{port}{}/{port}", folder.display()));
+    let drives = PORTS.map(|port| format!("{scheme}://{ADDRESS}:{port}{}/{port}", folder.display()));
     let mut servers = Vec::new();
     for address in addresses {
         let mut command = Command::new(&program);
@@ -41,15 +50,32 @@ pub(super) fn start(folder: &Path, has_kms: bool) -> Result<(SocketAddr, Vec<Pro
             // Allows drives on the root file system.
             ("MINIO_CI_CD", "1"),
         ]);
-        if has_kms {
+        if run.sse_s3 {
             command.env("MINIO_KMS_SECRET_KEY", KMS_KEY);
         }
         servers.push(Process::spawn(&mut command, &log)?);
     }
-    let is_healthy = |address: SocketAddr| status_of(address, HEALTH) == Some(200);
+    let endpoint = |address: SocketAddr| Endpoint {
+        address,
+        tls: tls.clone(),
+    };
+    let is_healthy = |address: SocketAddr| status_of(endpoint(address), HEALTH) == Some(200);
     let all_healthy = || addresses.into_iter().all(is_healthy).then_some(());
     if wait::blocking(START_LIMIT, POLL, all_healthy).is_none() {
         return Err(SuiteError::MinioCluster(fs::read_to_string(&log)?));
     }
-    Ok((addresses[0], servers))
+    Ok((endpoint(addresses[0]), servers))
+}
+
+/// Writes a self-signed certificate where MinIO looks for it, and makes the nodes trust it. MinIO then also uses TLS
+/// between its nodes, as Holdfast always does.
+fn create_certificate(home: &Path) -> io::Result<Tls> {
+    let folder = home.join(".minio/certs");
+    fs::create_dir_all(folder.join("CAs"))?;
+    let created = rcgen::generate_simple_self_signed([ADDRESS.to_string()]).map_err(io::Error::other)?;
+    fs::write(folder.join("private.key"), created.signing_key.serialize_pem())?;
+    for file in ["public.crt", "CAs/public.crt"] {
+        fs::write(folder.join(file), created.cert.pem())?;
+    }
+    trusting(&folder.join("public.crt")).map(Some)
 }

@@ -35,6 +35,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use crate::endpoint::Endpoint;
 use crate::load::{Load, Outcome, Requests, Until};
 use crate::presign::Presigner;
 use crate::report::{Figure, Goal, Report, median};
@@ -367,21 +368,30 @@ fn load(
         clients,
         until,
         pace: None,
+        tls: None,
         requests: Requests { heads, block, repeat },
+    }
+}
+
+/// Like [`load`], for one server that may use TLS.
+fn load_at(endpoint: &Endpoint, clients: usize, until: Until, heads: Vec<Vec<u8>>, block: Vec<u8>) -> Load {
+    Load {
+        tls: endpoint.tls.clone(),
+        ..load(vec![endpoint.address], clients, until, heads, block)
     }
 }
 
 /// Sends each request once.
 fn send_all(
     step: &'static str,
-    address: SocketAddr,
+    endpoint: impl Into<Endpoint>,
     heads: Vec<Vec<u8>>,
     block: Vec<u8>,
 ) -> Result<Outcome, SuiteError> {
     let clients = CLIENTS.min(heads.len());
     checked(
         step,
-        load(vec![address], clients, Until::AllSent, heads, block).run()?,
+        load_at(&endpoint.into(), clients, Until::AllSent, heads, block).run()?,
     )
 }
 

@@ -3,7 +3,7 @@
 //!
 //! A copy of this program measures MinIO and SeaweedFS in a new network namespace, where their fixed ports are free.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -13,11 +13,12 @@ use clap::{Args, ValueEnum};
 use cluster_tests_kit::wait;
 use cluster_tests_provider::BUCKET;
 
-use super::init_cluster::InitCluster;
+use super::init_cluster::{InitCluster, InitOptions};
 use super::minio_cluster::{self, ADDRESS};
 use super::store::request;
 use super::workloads::{self, CONCURRENT_PUTS, Column, Sample, Workload};
 use super::{head, seaweed_cluster, send_all, signer};
+use crate::endpoint::Endpoint;
 use crate::presign::Presigner;
 use crate::report::{Goal, Report};
 use crate::servers::output;
@@ -27,7 +28,7 @@ use crate::suite::{KIB_4, MIB, Plan, SuiteError};
 const MIN_SECONDS: u64 = 10;
 /// Peak memory of a Holdfast node, in MiB.
 const MEMORY: Goal = Goal::Under(256.0);
-const SSE_S3: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
+pub(super) const SSE_S3: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
     <SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
 
 /// A column of the table.
@@ -158,7 +159,7 @@ fn take_sample(plan: &Plan, server: Server, binary: &Path, row: Row) -> Result<S
     sync(&plan.disk)?;
     let seconds = plan.seconds.max(MIN_SECONDS);
     let mut samples = if server == Server::Holdfast {
-        sample_holdfast(binary, &plan.disk, &[row], seconds)?
+        sample_holdfast(binary, &plan.disk, InitOptions::default(), &[row], seconds)?
     } else {
         let run = PeerRun {
             server,
@@ -166,6 +167,7 @@ fn take_sample(plan: &Plan, server: Server, binary: &Path, row: Row) -> Result<S
             seconds,
             rows: vec![row],
             sse_s3: false,
+            tls: false,
         };
         run.in_namespace()?
     };
@@ -182,15 +184,16 @@ pub(super) fn sync(disk: &Path) -> Result<(), SuiteError> {
 pub(super) fn sample_holdfast(
     binary: &Path,
     disk: &Path,
+    options: InitOptions,
     rows: &[Row],
     seconds: u64,
 ) -> Result<Vec<Sample>, SuiteError> {
-    let cluster = InitCluster::start(binary, disk)?;
+    let cluster = InitCluster::start_with_options(binary, disk, options)?;
     let pids = cluster.pids();
     let mut samples = Vec::new();
     for row in rows {
-        let leader = cluster.leader()?.address;
-        samples.push(row.workload().run(seconds, leader, &cluster.signer, &pids)?);
+        let leader = cluster.leader_endpoint()?;
+        samples.push(row.workload().run(seconds, &leader, &cluster.signer, &pids)?);
     }
     cluster.remove()?;
     Ok(samples)
@@ -210,6 +213,9 @@ pub(crate) struct PeerRun {
     /// Make SSE-S3 the default of MinIO's bucket.
     #[arg(long = "sse-s3")]
     pub(super) sse_s3: bool,
+    /// Give MinIO a certificate, and connect over TLS.
+    #[arg(long)]
+    pub(super) tls: bool,
 }
 
 impl PeerRun {
@@ -223,6 +229,7 @@ impl PeerRun {
         command.arg(&folder).arg(self.seconds.to_string());
         command.args(self.rows.iter().filter_map(argument));
         command.args(self.sse_s3.then_some("--sse-s3"));
+        command.args(self.tls.then_some("--tls"));
         let printed = output(&mut command)?;
         fs::remove_dir_all(&folder)?;
         Ok(serde_json::from_slice(&printed).map_err(io::Error::other)?)
@@ -233,18 +240,26 @@ impl PeerRun {
         // Fails outside the namespace, before any connection is made.
         drop(TcpListener::bind((ADDRESS, 0))?);
         fs::create_dir_all(&self.folder)?;
-        let (address, processes) = match self.server {
-            Server::Minio => minio_cluster::start(&self.folder, self.sse_s3)?,
-            Server::Seaweedfs => seaweed_cluster::start(&self.folder)?,
+        let (endpoint, processes) = match self.server {
+            Server::Minio => minio_cluster::start(self)?,
+            Server::Seaweedfs => {
+                let (address, processes) = seaweed_cluster::start(&self.folder)?;
+                (address.into(), processes)
+            }
             Server::Holdfast => return Err(io::Error::other("expected minio or seaweedfs").into()),
         };
         let signer = signer();
         let create = head(&signer, "PUT", &format!("/{BUCKET}"), 0);
-        send_all("create the bucket", address, vec![create], Vec::new())?;
+        send_all("create the bucket", endpoint.clone(), vec![create], Vec::new())?;
         // SeaweedFS creates no volume in its first 15 s, and writes fail or wait until then.
         let first_write = || {
             let put = head(&signer, "PUT", &format!("/{BUCKET}/first"), KIB_4);
-            send_all("write the first object", address, vec![put], vec![0; KIB_4])
+            send_all(
+                "write the first object",
+                endpoint.clone(),
+                vec![put],
+                vec![0; KIB_4],
+            )
         };
         if wait::blocking(Duration::from_secs(60), Duration::from_millis(200), || {
             first_write().ok()
@@ -254,12 +269,12 @@ impl PeerRun {
             first_write()?;
         }
         if self.sse_s3 {
-            enable_sse_s3(address, &signer)?;
+            enable_sse_s3(&endpoint, &signer)?;
         }
         let pids: Vec<u32> = processes.iter().map(|process| process.0.id()).collect();
         let mut samples = Vec::new();
         for row in &self.rows {
-            samples.push(row.workload().run(self.seconds, address, &signer, &pids)?);
+            samples.push(row.workload().run(self.seconds, &endpoint, &signer, &pids)?);
         }
         Ok(serde_json::to_writer(io::stdout(), &samples).map_err(io::Error::other)?)
     }
@@ -270,11 +285,11 @@ fn argument(value: &impl ValueEnum) -> Option<String> {
 }
 
 /// Sets the bucket's default, and checks that it applies. MinIO's automatic encryption would use SSE-KMS, which skips MD5.
-fn enable_sse_s3(address: SocketAddr, signer: &Presigner) -> Result<(), SuiteError> {
+fn enable_sse_s3(endpoint: &Endpoint, signer: &Presigner) -> Result<(), SuiteError> {
     let configuration = signer.target("PUT", &format!("/{BUCKET}"), &[("encryption", "")]);
-    request(address, "PUT", &configuration, SSE_S3)?;
+    request(endpoint.clone(), "PUT", &configuration, SSE_S3)?;
     let object = signer.target("PUT", &format!("/{BUCKET}/encrypted"), &[]);
-    let response = request(address, "PUT", &object, "text")?.to_ascii_lowercase();
+    let response = request(endpoint.clone(), "PUT", &object, "text")?.to_ascii_lowercase();
     if !String::from_utf8_lossy(&response).contains("x-amz-server-side-encryption: aes256") {
         return Err(SuiteError::Invalid("MinIO does not apply SSE-S3".to_owned()));
     }

@@ -9,12 +9,12 @@ use cluster_tests_provider::BUCKET;
 use serde::Serialize;
 use serde_json::json;
 
-use super::init_cluster::InitCluster;
+use super::init_cluster::{InitCluster, InitOptions};
 use super::peers::{PeerRun, Row, Server, sample_holdfast, sync};
 use super::raw_disk::{self, Mode};
 use super::small_objects::count_replicas;
 use super::workloads::Sample;
-use super::{head, load, send_all};
+use super::{head, load_at, send_all};
 use crate::load::Until;
 use crate::report::{Figure, Goal, Report, Table, median};
 use crate::suite::{Plan, SuiteError, noise};
@@ -89,6 +89,8 @@ impl Measured {
 /// Each round of a server has a sample per row.
 #[derive(Default, Serialize)]
 struct Rounds {
+    /// Whether the clients used TLS.
+    tls: bool,
     holdfast: Vec<Vec<Sample>>,
     minio: Vec<Vec<Sample>>,
     baseline: Vec<Vec<Sample>>,
@@ -101,7 +103,8 @@ struct Rounds {
 impl Rounds {
     fn run(&mut self, plan: &Plan, side: Side<'_>, rows: &[Row]) -> Result<(), SuiteError> {
         sync(&plan.disk)?;
-        let sample = |binary: &Path| sample_holdfast(binary, &plan.disk, rows, plan.seconds);
+        let sample =
+            |binary: &Path| sample_holdfast(binary, &plan.disk, init_options(plan), rows, plan.seconds);
         match side {
             Side::Holdfast => self.holdfast.push(sample(&plan.holdfast)?),
             Side::ServingNodes => self.serving_nodes.push(sample_serving_nodes(plan)?),
@@ -113,6 +116,7 @@ impl Rounds {
                     seconds: plan.seconds,
                     rows: rows.to_vec(),
                     sse_s3: true,
+                    tls: plan.tls,
                 };
                 self.minio.push(run.in_namespace()?);
             }
@@ -210,7 +214,10 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
     sides.extend(rows.contains(&Row::HugeGets).then_some(Side::ServingNodes));
     sides.extend(rows.contains(&Row::HugePuts).then_some(Side::Disk));
     sides.extend(plan.baseline.as_deref().map(Side::Baseline));
-    let mut rounds = Rounds::default();
+    let mut rounds = Rounds {
+        tls: plan.tls,
+        ..Rounds::default()
+    };
     for round in 1..=plan.rounds {
         eprintln!("speed: round {round} of {}", plan.rounds);
         for side in &sides {
@@ -222,14 +229,18 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
     Ok(())
 }
 
+fn init_options(plan: &Plan) -> InitOptions {
+    InitOptions { tls: plan.tls }
+}
+
 /// Reads the only object of a new cluster through each of the [`SERVING_NODES`].
 fn sample_serving_nodes(plan: &Plan) -> Result<Vec<Sample>, SuiteError> {
-    let cluster = InitCluster::start(&plan.holdfast, &plan.disk)?;
+    let cluster = InitCluster::start_with_options(&plan.holdfast, &plan.disk, init_options(plan))?;
     let size = Row::HugeGets.workload().size;
     let request = |method: &str| vec![head(&cluster.signer, method, &format!("/{BUCKET}/large"), size)];
     send_all(
         "write the object",
-        cluster.leader()?.address,
+        cluster.leader_endpoint()?,
         request("PUT"),
         noise(size),
     )?;
@@ -247,10 +258,10 @@ fn sample_serving_nodes(plan: &Plan) -> Result<Vec<Sample>, SuiteError> {
     for (title, replicas) in SERVING_NODES {
         let number = counts.iter().position(|count| *count == replicas);
         let number = number.ok_or_else(|| SuiteError::Invalid(format!("there is no {title}")))?;
-        let address = cluster.nodes[number].address;
-        send_all("warm the caches", address, request("GET"), Vec::new())?;
+        let node = &cluster.nodes[number];
+        send_all("warm the caches", node.endpoint(), request("GET"), Vec::new())?;
         let until = Until::Elapsed(Duration::from_secs(plan.seconds));
-        let reads = load(vec![address], 1, until, request("GET"), Vec::new());
+        let reads = load_at(&node.endpoint(), 1, until, request("GET"), Vec::new());
         samples.push(Sample::take("measure", reads, &cluster.pids())?);
     }
     cluster.remove()?;
@@ -269,7 +280,9 @@ fn report_rounds(rounds: &Rounds, targets: &[(Row, Goal)], report: &mut Report) 
         detail: json!(rounds),
     };
     for (index, (row, goal)) in targets.iter().copied().enumerate() {
-        let comparison = rounds.compare(row.workload().to_string(), |round| round.get(index));
+        let transport = if rounds.tls { ", TLS" } else { "" };
+        let title = format!("{}{transport}", row.workload());
+        let comparison = rounds.compare(title, |round| round.get(index));
         if row == Row::HugePuts {
             comparison.report(report, &mut table, goal, HUGE_PUT_CPU_OF_MINIO);
             let rate = &comparison.holdfast.rate;

@@ -1,13 +1,13 @@
 //! Buckets of numbered objects, and the requests and commands that act on them.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
 use crate::cluster::init_cluster::InitCluster;
 use crate::cluster::{HOST, head, load};
+use crate::endpoint::Endpoint;
 use crate::load::{Load, Until};
 use crate::servers::output;
 use crate::suite::{KIB_4, SuiteError, checked, noise};
@@ -177,13 +177,12 @@ impl Store<'_> {
 
 /// The head and body of a successful response.
 pub(super) fn request(
-    address: SocketAddr,
+    endpoint: impl Into<Endpoint>,
     method: &str,
     target: &str,
     body: &str,
 ) -> Result<Vec<u8>, SuiteError> {
-    let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(READ_TIMEOUT))?;
+    let mut stream = endpoint.into().connect_blocking(READ_TIMEOUT)?;
     let length = body.len();
     let request = format!(
         "{method} {target} HTTP/1.1\r\nHost: {HOST}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}"

@@ -8,8 +8,9 @@ use cluster_tests_provider::BUCKET;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{head, load};
+use super::{head, load_at};
 use crate::cpu::{self, CpuClock};
+use crate::endpoint::Endpoint;
 use crate::load::{Load, Outcome, Until};
 use crate::presign::Presigner;
 use crate::report::{Figure, Goal, Report, Table, median};
@@ -68,7 +69,7 @@ impl Workload {
     pub(super) fn run(
         self,
         seconds: u64,
-        address: SocketAddr,
+        endpoint: &Endpoint,
         signer: &Presigner,
         pids: &[u32],
     ) -> Result<Sample, SuiteError> {
@@ -82,7 +83,7 @@ impl Workload {
             let paths = (0..count).map(|n| format!("/{BUCKET}/{size}-{clients}-{count}/{n}"));
             let heads = paths.map(|path| head(signer, method, &path, size));
             let body = if method == "PUT" { noise(size) } else { Vec::new() };
-            load(vec![address], clients, until, heads.collect(), body)
+            load_at(endpoint, clients, until, heads.collect(), body)
         };
         pids.iter().copied().try_for_each(cpu::reset_peak)?;
         // A new SeaweedFS delays its first write by seconds, until it has created volumes.
@@ -277,6 +278,6 @@ pub(super) fn run(
     pids: &[u32],
 ) -> Result<Vec<Sample>, SuiteError> {
     let seconds = seconds.min(MAX_SECONDS);
-    let run = |workload: Workload| workload.run(seconds, address, signer, pids);
+    let run = |workload: Workload| workload.run(seconds, &address.into(), signer, pids);
     WORKLOADS.into_iter().map(run).collect()
 }

@@ -55,6 +55,7 @@ pub(super) fn huge_bodies(plan: &Plan, report: &mut Report) -> Result<(), SuiteE
                 clients: 1,
                 until: Until::AllSent,
                 pace: None,
+                tls: None,
                 requests: Requests {
                     heads: side.heads(method, "huge", 1, repeat * MIB),
                     block: noise(MIB),
