@@ -295,7 +295,7 @@ mod tests {
             } else {
                 tokio::time::advance(HANG_KEPT).await;
             }
-            // Another wait starts anew, and one that a later get has overtaken does not count.
+            // After the expiry, the waiting get starts a new hang. After a later get has succeeded, it does not.
             for expected in [false, !is_answered] {
                 health.read_waits(sent_at);
                 assert_eq!(health.hangs(), expected);
