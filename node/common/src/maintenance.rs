@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use node_planner::RoutingStrategy;
-use raft_types::{BackendName, BucketId};
+use raft_types::{BackendName, BucketId, BucketName};
 
 /// Background work that an operator turns on. The default has all of it off.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -89,6 +89,17 @@ impl BucketOverrides {
     pub fn quota_of(&self, bucket: BucketId) -> Option<u64> {
         self.quota
             .filter(|_| self.quota_bucket.is_none_or(|bound| bound == bucket))
+    }
+
+    /// A warning if this entry has a quota that does not apply to the bucket of its name. That is intended for a later
+    /// bucket of the name, but it also happens when a rebuild gives an unencrypted bucket a new id.
+    pub fn inactive_quota_warning(&self, name: &BucketName, bucket: BucketId) -> Option<String> {
+        let quota = crate::human::bytes(self.quota?);
+        let bound = self.quota_bucket.filter(|bound| *bound != bucket)?;
+        Some(format!(
+            "the quota of {quota} does not limit bucket {name}: it was set for the bucket with id {bound}, and {name} now \
+             has id {bucket}; to apply it, set it again in the console, or remove `quota_bucket_id` from the settings"
+        ))
     }
 
     /// Whether a backend may hold the bucket's data.

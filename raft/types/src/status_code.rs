@@ -494,6 +494,9 @@ catalogue! {
     BucketQuotaNearlyFull = "bucket-quota-nearly-full", Note with alert, after 0,
         "A bucket has used 80 % of its quota. At most 20 are listed."
         => "Delete objects, or raise the bucket's `quota_bytes`.";
+    BucketQuotaInactive = "bucket-quota-inactive", Note, after 0,
+        "A quota in the settings does not limit the bucket of its name, because it has another bucket's id. At most 20 are listed."
+        => "Set the quota again in the console, or remove the entry's `quota_bucket_id`. If the bucket needs no quota, remove `quota_bytes` too.";
     UserQuotaNearlyFull = "user-quota-nearly-full", Note with alert, after 0,
         "The buckets of a user have used 80 % of that user's quota. At most 20 users are listed."
         => "Delete objects, or raise the user's quota.";

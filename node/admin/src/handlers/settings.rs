@@ -72,6 +72,7 @@ impl AdminService {
             Box::pin(self.try_backends(&old, &new, &changes, request.mode())).await?;
         }
         self.warn_of_effect(&old, &new, None).await?;
+        self.warn_of_inactive_quotas(&old, &new)?;
         let mut applied = SettingsApplied {
             revision: present.revision,
             at_restart: changes
@@ -92,6 +93,19 @@ impl AdminService {
         applied.waiting_for = self.until_adopted(applied.revision, wait).await?;
         Box::pin(self.attach_added_again(&old, &new)).await?;
         Ok(applied)
+    }
+
+    /// An edit of `quota_bytes` has no effect while the entry keeps the id of an earlier bucket.
+    fn warn_of_inactive_quotas(&self, old: &ClusterSettings, new: &ClusterSettings) -> Result<(), Error> {
+        let view = self.metadata.local();
+        for (name, own) in &new.bucket_policies {
+            if old.bucket_policies.get(name) != Some(own)
+                && let Some((id, _)) = queries::bucket_by_name(&view, name)?
+            {
+                warnings::add(own.inactive_quota_warning(name, id));
+            }
+        }
+        Ok(())
     }
 
     /// Nodes never attach the name of a removed backend by themselves, because its entry may be a leftover. An entry

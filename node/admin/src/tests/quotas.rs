@@ -6,6 +6,8 @@ use api_s3::port::Credential;
 use node_common::findings::Code;
 use node_storage::objects::{AccessPolicy, CreateBuckets};
 use node_storage::testing::{Options, World, bytes};
+use raft_machine::queries;
+use raft_types::BucketId;
 
 use super::budgets::{health, message};
 use super::file;
@@ -63,6 +65,21 @@ async fn bucket_quota_warns_from_80_percent() {
             policy.buckets.entry("bucket".parse().unwrap()).or_default().quota = Some(quota);
         });
         assert_eq!(shows(&world, Code::BucketQuotaNearlyFull).await, warns);
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn quota_of_another_bucket_id_is_noted() {
+    let world = World::new().await;
+    let id = queries::buckets_after(&world.metadata.local(), None, 1).unwrap()[0].0;
+    for (bound, is_noted) in [(None, false), (Some(id), false), (Some(BucketId(99)), true)] {
+        world.change_policy(|policy| {
+            let own = policy.buckets.entry("bucket".parse().unwrap()).or_default();
+            own.quota = Some(1000);
+            own.quota_bucket = bound;
+        });
+        assert_eq!(shows(&world, Code::BucketQuotaInactive).await, is_noted);
     }
     world.finish().await;
 }

@@ -227,3 +227,33 @@ async fn a_new_backend_of_another_cluster_is_refused() {
     assert!(refused.to_string().contains("another `prefix`"), "{refused}");
     world.finish().await;
 }
+
+#[tokio::test]
+async fn editing_a_quota_of_another_bucket_id_warns() {
+    let world = Box::pin(World::new()).await;
+    let service = admin_service(&world);
+    let with_quota = |keys: &str| {
+        file(&format!(
+            "backends: [{USED}]\nbuckets: [{{name: bucket, limits_only: true, {keys}}}]\n"
+        ))
+    };
+    let stale = with_quota("quota_bytes: 10, quota_bucket_id: 99");
+    Box::pin(service.agreement.reach(&stale)).await.unwrap();
+    let seen = service.settings().await.unwrap().revision;
+    for (keys, warns) in [
+        ("quota_bytes: 10, quota_bucket_id: 99", false),
+        ("quota_bytes: 20, quota_bucket_id: 99", true),
+        ("quota_bytes: 20", false),
+    ] {
+        let new = with_quota(keys);
+        let preview = Box::pin(apply(&service, &new, seen, ApplyMode::Preview));
+        let (result, warnings) = node_cluster::warnings::collect(preview).await;
+        result.unwrap();
+        assert_eq!(
+            warnings.concat().contains("does not limit bucket bucket"),
+            warns,
+            "{keys}"
+        );
+    }
+    world.shutdown().await;
+}

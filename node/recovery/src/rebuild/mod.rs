@@ -281,6 +281,9 @@ impl Rebuild<'_> {
         }
         salvage::mark_suspects(draft, &catalog)?;
         history::note_losses(draft, &backup, self.remains)?;
+        if !keeps_settings {
+            self.warn_of_inactive_quotas(&draft.view())?;
+        }
         // Without a backup, it is unknown whether any bucket recorded events.
         if backup.incarnation.0 == 0 || feed::latest_clock(&backup.view)?.is_some() {
             (self.warn)(feed::SEQUENCER_WARNING.to_owned());
@@ -295,6 +298,18 @@ impl Rebuild<'_> {
             class_warning,
             has_other_history: backup.has_forked() || backup.have_both_served,
         })
+    }
+
+    /// Nothing on the backends records the id of an unencrypted bucket, so it may differ from that of its quota.
+    fn warn_of_inactive_quotas(&self, view: &View) -> Result<(), RebuildError> {
+        for (name, own) in &self.policy.buckets {
+            if let Some((id, _)) = queries::bucket_by_name(view, name)?
+                && let Some(warning) = own.inactive_quota_warning(name, id)
+            {
+                (self.warn)(warning);
+            }
+        }
+        Ok(())
     }
 
     /// Adds the buckets and keys that the backup lacks. Returns the keyrings of an incarnation that has forked.

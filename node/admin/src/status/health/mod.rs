@@ -142,6 +142,7 @@ impl<'a> Findings<'a> {
         self.check("clocks", Self::clocks);
         self.check("erasure coding", Self::blocked_coding);
         self.check("bucket and user quotas", Self::bucket_and_user_quotas);
+        self.check("inactive quotas", Self::inactive_quotas);
         self.check("policies", Self::policies);
         self.lifecycle_prefixes();
         self.check("restorable span", Self::restorable);

@@ -1,8 +1,8 @@
-//! Notes on quotas that are nearly full.
+//! Notes on quotas that are nearly full, or that do not apply.
 
 use node_common::QuotaUse;
 use node_common::findings::{Code, Finding};
-use raft_machine::Fault;
+use raft_machine::{Fault, queries};
 use raft_types::BackendName;
 use raft_types::records::BackendState;
 
@@ -59,6 +59,22 @@ impl Findings<'_> {
         for (user, quota) in nearly_full(service.gateway.owner_quotas(self.view)?) {
             let what = format!("user {user} has used {quota}; delete objects, or raise the user's quota");
             self.add_about(Code::UserQuotaNearlyFull, user.as_str(), what);
+        }
+        Ok(())
+    }
+
+    pub(super) fn inactive_quotas(&mut self) -> Result<(), Fault> {
+        let policy = self.service.backends.policy();
+        let mut inactive = Vec::new();
+        for (name, own) in &policy.buckets {
+            if own.quota_bucket.is_some()
+                && let Some((id, _)) = queries::bucket_by_name(self.view, name)?
+            {
+                inactive.extend(own.inactive_quota_warning(name, id).map(|what| (name, what)));
+            }
+        }
+        for (name, what) in inactive.into_iter().take(MAX_NOTES) {
+            self.add_about(Code::BucketQuotaInactive, name.as_str(), what);
         }
         Ok(())
     }

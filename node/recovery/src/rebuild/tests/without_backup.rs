@@ -332,3 +332,22 @@ async fn dropping_surplus_replicas_needs_confirmation() {
     assert_eq!(site.run().await.unwrap().summary.surplus, 1);
     site.old.shutdown().await;
 }
+
+#[tokio::test]
+async fn warns_if_a_new_bucket_id_ends_a_quota() {
+    let site = Site::new(Options {
+        encrypted: false,
+        ..Options::default()
+    })
+    .await;
+    site.put("key", 1).await;
+    site.old.change_policy(|policy| {
+        let own = policy.buckets.entry("bucket".parse().unwrap()).or_default();
+        own.quota = Some(1 << 20);
+        own.quota_bucket = Some(raft_types::BucketId(99));
+    });
+    site.run().await.unwrap();
+    let warnings = site.warnings.lock().unwrap().concat();
+    assert!(warnings.contains("does not limit bucket bucket"), "{warnings}");
+    site.old.shutdown().await;
+}
