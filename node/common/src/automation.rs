@@ -41,6 +41,14 @@ pub struct Webhook {
     pub max_retries: Option<u32>,
 }
 
+impl Webhook {
+    /// Whether the URL's port is no number up to 65535. The HTTP client would use the scheme's default port instead.
+    pub fn has_invalid_port(url: &Uri) -> bool {
+        url.authority()
+            .is_some_and(|authority| authority.port().is_none() && authority.as_str() != authority.host())
+    }
+}
+
 impl fmt::Debug for Webhook {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Webhook")

@@ -257,3 +257,33 @@ async fn editing_a_quota_of_another_bucket_id_warns() {
     }
     world.shutdown().await;
 }
+
+#[tokio::test]
+async fn only_a_new_webhook_is_refused_for_its_port() {
+    let world = Box::pin(World::new()).await;
+    let service = admin_service(&world);
+    let with_ports = |endpoint: u32, target: u32| {
+        file(&format!(
+            "backends: [{USED}]\n\
+             notifications: {{endpoints: [{{url: 'https://a.test:{endpoint}/canary', events: ['*']}}]}}\n\
+             targets: [{{name: hook, type: webhook, endpoint: 'https://b.test:{target}/canary'}}]\n"
+        ))
+    };
+    let stored = with_ports(70_000, 443);
+    let reread = ClusterSettings::read(str::from_utf8(stored.document()).unwrap()).unwrap();
+    assert!(reread.warnings.concat().contains("invalid port"));
+    Box::pin(service.agreement.reach(&stored)).await.unwrap();
+    service.agreement.validate(&with_ports(70_000, 65_535)).unwrap();
+    for (new, host) in [
+        (with_ports(65_536, 443), "a.test"),
+        (with_ports(443, 65_536), "b.test"),
+    ] {
+        let refusal = service.agreement.validate(&new).unwrap_err().to_string();
+        assert!(
+            refusal.contains(&format!("{host} has an invalid port")),
+            "{refusal}"
+        );
+        assert!(!refusal.contains("canary"), "{refusal}");
+    }
+    world.shutdown().await;
+}

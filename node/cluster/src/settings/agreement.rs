@@ -27,7 +27,9 @@ use raft_types::{BackendName, Command, Digest, NodeId, Outcome, Rejection, Setti
 use crate::settings::buckets::{self, BucketsError};
 use crate::settings::used_backends::{UnnamedBackends, dropped_early, unnamed};
 use crate::settings::users::in_batch;
-use crate::settings::validator::{InvalidSettings, SettingsValidator, validate_level, validate_prefixes};
+use crate::settings::validator::{
+    InvalidSettings, SettingsValidator, validate_level, validate_ports, validate_prefixes,
+};
 use crate::settings::{provider_only, role_stamps};
 
 /// Failure to read or change the cluster settings.
@@ -263,6 +265,7 @@ impl Agreement {
             return Ok(());
         };
         validate_prefixes(&present, new)?;
+        validate_ports(&present, new)?;
         if let Some(name) = dropped_early(&self.metadata.local(), &present, new)? {
             return Err(SettingsError::NotRemoved(name));
         }

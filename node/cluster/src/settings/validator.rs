@@ -1,5 +1,7 @@
 //! Validates cluster settings against the constraints of this node and the running cluster.
 
+use node_common::Webhook;
+use node_common::targets::TargetKind;
 use node_config::{BackendSettings, ClusterSettings, EncryptionMode};
 use raft_types::records::StorageClass;
 use raft_types::{BackendName, BucketName, FeatureLevel};
@@ -48,6 +50,9 @@ pub enum InvalidSettings {
          `BUCKET/`, with one rule for each bucket"
     )]
     OpenPrefix(usize),
+    /// Events would go to the default port of the URL's scheme.
+    #[error("the URL of the webhook at {0} has an invalid port; give a number up to 65535")]
+    InvalidPort(String),
     /// Encryption needs a master key, and none is configured.
     #[error("cannot enable encryption: this node has no master key")]
     NoMasterKey,
@@ -134,6 +139,29 @@ pub(crate) fn validate_prefixes(
         .open_prefixes()
         .find(|(_, prefix)| !is_known(prefix));
     added.map_or(Ok(()), |(index, _)| Err(InvalidSettings::OpenPrefix(index)))
+}
+
+/// Refuses a webhook URL with an invalid port, unless the `present` settings have it already.
+pub(crate) fn validate_ports(
+    present: &ClusterSettings,
+    new: &ClusterSettings,
+) -> Result<(), InvalidSettings> {
+    let added = webhooks(new).find(|webhook| {
+        Webhook::has_invalid_port(&webhook.url) && webhooks(present).all(|known| known.url != webhook.url)
+    });
+    // The rest of the URL may hold a token.
+    added.map_or(Ok(()), |webhook| {
+        let host = webhook.url.host().unwrap_or_default();
+        Err(InvalidSettings::InvalidPort(host.to_owned()))
+    })
+}
+
+fn webhooks(settings: &ClusterSettings) -> impl Iterator<Item = &Webhook> {
+    let of_targets = settings.targets.iter().filter_map(|target| match &target.kind {
+        TargetKind::Webhook(webhook, _) => Some(&**webhook),
+        _ => None,
+    });
+    settings.automation.webhooks.iter().chain(of_targets)
 }
 
 /// Finds a backend that would refer to different storage on each node.

@@ -30,12 +30,8 @@ pub(super) fn build(root: &RootKeys, findings: &mut Diagnostics) -> Option<Alert
 
 fn receiver(key: &Entry<Option<String>>, findings: &mut Diagnostics) -> Option<Webhook> {
     let url = automation::webhook_url(key, findings)?;
-    // The HTTP client would send the secret to the scheme's default port instead.
-    if url
-        .authority()
-        .is_some_and(|authority| authority.port().is_none() && authority.as_str() != authority.host())
-    {
-        findings.problem(key.path(), "has an invalid port; give a number up to 65535");
+    if Webhook::has_invalid_port(&url) {
+        findings.problem(key.path(), automation::INVALID_PORT);
         return None;
     }
     if url.scheme_str() == Some("http") {

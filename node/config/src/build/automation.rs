@@ -105,6 +105,9 @@ fn selects_any_event(pattern: &str) -> bool {
         .any(|name| selects_event(pattern, name))
 }
 
+pub(super) const INVALID_PORT: &str = "has an invalid port; give a number up to 65535";
+
+/// An invalid port is only a warning here, because stored settings may have one. The cluster refuses a new one.
 pub(super) fn webhook_url(key: &Entry<Option<String>>, findings: &mut Diagnostics) -> Option<Uri> {
     let text = key.as_deref()?;
     let is_usable = |url: &Uri| {
@@ -120,6 +123,9 @@ pub(super) fn webhook_url(key: &Entry<Option<String>>, findings: &mut Diagnostic
             key.path(),
             "must be an http or https URL of at most 1000 bytes, without a user or password",
         );
+    }
+    if url.as_ref().is_some_and(Webhook::has_invalid_port) {
+        findings.warning(key.path(), INVALID_PORT);
     }
     url
 }
