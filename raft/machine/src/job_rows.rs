@@ -3,9 +3,10 @@
 //! The type that owns a kind of row wraps these functions with its encoding, and all other code uses that type.
 
 use bytes::Bytes;
-use raft_types::Command;
+use raft_types::keys::{JobKey, KeyRange, Table};
 use raft_types::records::JobRecord;
 use raft_types::rules::{JobRow, OnDamage};
+use raft_types::{BucketId, Command};
 
 use crate::fault::Fault;
 use crate::port::{ReadTables, StorageFault};
@@ -44,6 +45,21 @@ pub fn value<T, E>(
 /// The command that stores a value. It is rejected if the row's value differs from that in `tables` by then.
 pub fn replace(tables: &impl ReadTables, row: JobRow<'_>, to: impl Into<Bytes>) -> Result<Command, Fault> {
     Ok(row.compare_and_set(record(tables, row)?.cursor, to.into()))
+}
+
+/// The buckets whose [`JobRow::Restores`] has a value, including those that no longer exist.
+pub fn buckets_with_restores(tables: &impl ReadTables) -> Result<Vec<BucketId>, Fault> {
+    let mut all = rows::scan::<_, JobKey>(tables, &KeyRange::of_table(Table::Jobs))?;
+    let mut buckets = Vec::new();
+    while let Some((key, record)) = all.take()? {
+        if !record.cursor.is_empty()
+            && key.name.starts_with("restores/")
+            && let JobRow::Restores(bucket) = JobRow::parse(&key.name)
+        {
+            buckets.push(bucket);
+        }
+    }
+    Ok(buckets)
 }
 
 pub(crate) fn damaged(row: JobRow<'_>) -> Fault {

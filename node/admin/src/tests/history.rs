@@ -547,3 +547,26 @@ async fn changes_say_when_a_deleted_bucket_was_emptied() {
     assert_eq!(restore(&admin, &planned).await.unwrap().restored, 1);
     world.shutdown().await;
 }
+
+#[tokio::test]
+async fn purge_erases_the_recorded_restore_of_its_key() {
+    let (world, admin) = with_objects(&["secret", "other"]).await;
+    set_window(&admin, 3_600_000).await;
+    let id = changes(&admin, json!({})).await.bucket_id;
+    next_second(&admin, id).await;
+    for key in ["secret", "other"] {
+        world.delete(key).await.unwrap();
+    }
+    let at = changes(&admin, json!({})).await.removals.last().unwrap().at_ms;
+    for key in ["secret", "other"] {
+        let planned = plan(&admin, json!({"at_ms": at, "prefix": key})).await.unwrap();
+        restore(&admin, &planned).await.unwrap();
+    }
+    assert_eq!(changes(&admin, json!({})).await.restores.len(), 2);
+
+    admin.purge_key(request(json!({"key": "secret"}))).await.unwrap();
+    let restores = changes(&admin, json!({})).await.restores;
+    let paths = Vec::from_iter(restores.iter().map(|past| past.path.as_deref()));
+    assert_eq!(paths, [Some("other")]);
+    world.shutdown().await;
+}

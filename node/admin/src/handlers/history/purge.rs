@@ -14,8 +14,8 @@ use raft_machine::queries::{self, UploadEntry, UploadStart, UploadsQuery};
 use raft_types::history::{HistoryChange, MAX_TARGETS, VersionTarget, VersionTargets};
 use raft_types::{BucketId, ObjectKey, VersionId};
 
-use super::lookup;
 use super::shared::{execute, gateway_failed, loggable, parse};
+use super::{lookup, restore_log};
 use crate::base::error::Error;
 use crate::base::service::AdminService;
 use crate::handlers::sites::record_purge;
@@ -75,6 +75,9 @@ pub(super) async fn purge(
                 })
                 .collect();
             execute(service, bucket, HistoryChange::Purge(VersionTargets { targets })).await?;
+        }
+        if only.is_none() {
+            Box::pin(restore_log::purge(service, bucket, key.clone())).await?;
         }
     }
     Ok(report)

@@ -6,14 +6,13 @@ use api_admin::AdminCaller;
 use api_admin::proto::{HistoryTime, RestoreObjectsRequest, RestorePlan, RestoreProgress};
 use node_common::audit;
 use node_storage::objects::Gateway;
-use node_storage::objects::history::{RestorePage, RestoreScope, Step};
+use node_storage::objects::history::{RestorePage, RestoreScope, RestoreStage, Step};
 use raft::View;
 use raft_machine::{history, queries};
 use raft_types::history::HistoryChange;
 use raft_types::{BucketId, BucketName, Feature, ObjectKey, Outcome};
 
 use super::plan::{check_name_is_free, scope, until_position};
-use super::restore_log::Stage;
 use super::shared::{check_name, execute, gateway_failed, key_note, loggable, parse};
 use super::{consequences, lookup, partial, preview, restore_log};
 use crate::base::error::Error;
@@ -102,7 +101,7 @@ pub(super) async fn objects(
         service,
         &scope,
         &planned,
-        Stage::BeforeCommit,
+        RestoreStage::BeforeCommit,
     ))
     .await;
     let committed = service.gateway.commit_restore(&scope.bucket, &mut page).await;
@@ -114,7 +113,7 @@ pub(super) async fn objects(
         service,
         &scope,
         &planned,
-        Stage::AfterCommit(objects),
+        RestoreStage::AfterCommit(objects),
     ))
     .await;
     done

@@ -6,6 +6,7 @@ mod demands;
 mod due;
 mod notice;
 mod plan;
+mod restores;
 mod snapshots;
 mod space;
 
@@ -36,6 +37,7 @@ pub(super) struct History {
     /// What failed in each bucket's last turn.
     failures: BTreeMap<BucketId, String>,
     space: space::Relief,
+    restores: restores::RestoreExpiry,
 }
 
 impl Job for History {
@@ -94,7 +96,9 @@ impl History {
             return Ok(());
         }
         let may_delete = shared.recovery_hold(JobId::History.name())?.is_none();
-        if !may_delete {
+        if may_delete {
+            self.restores.run_if_due(shared).await?;
+        } else {
             pass.hold(HELD_AFTER_RECOVERY, 0);
         }
         if turn.requested {

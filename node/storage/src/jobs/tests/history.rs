@@ -23,6 +23,7 @@ use crate::jobs::history::History;
 use crate::jobs::scheduling::runner::{Job, JobContext};
 use crate::node_report::{About, CacheReport, DiskSpace, SpaceDemand};
 use crate::objects::BodyBudget;
+use crate::objects::history::{RestoreEntry, RestoreLog, RestoreStage};
 use crate::testing::{Options, TestBody, World, bytes, hit_limit};
 
 fn bucket(world: &World) -> BucketId {
@@ -80,6 +81,36 @@ async fn buckets_follow_the_default_window() {
     world.change_policy(|policy| policy.history_window = Duration::ZERO);
     assert_eq!(step(&world).await.versions, 0);
     world.finish().await;
+}
+
+#[tokio::test]
+async fn recorded_restores_end_with_the_window_and_the_bucket() {
+    let world = World::new().await;
+    set_window(&world, false).await;
+    let now = queries::clock(&world.metadata.local()).unwrap();
+    let gone = BucketId(99);
+    for id in [bucket(&world), gone] {
+        let command = RestoreLog::update(&world.metadata.local(), id, |log| {
+            for (plan, time) in [
+                (1, raft_types::MillisUtc(now.0 - 7_200_000)),
+                (2, now.plus_millis(1_000)),
+            ] {
+                let entry = RestoreEntry {
+                    plan,
+                    ..RestoreEntry::default()
+                };
+                log.add(entry, RestoreStage::BeforeCommit, time);
+            }
+        });
+        let stored = world.metadata.execute(command.unwrap().unwrap()).await;
+        assert_eq!(stored, Ok(Outcome::Done));
+    }
+    step(&world).await;
+    for (id, plans) in [(bucket(&world), vec![2]), (gone, Vec::new())] {
+        let entries = RestoreLog::read(&world.metadata.local(), id).unwrap().entries;
+        assert_eq!(Vec::from_iter(entries.iter().map(|entry| entry.plan)), plans);
+    }
+    world.shutdown().await;
 }
 
 #[tokio::test]
