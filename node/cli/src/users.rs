@@ -203,10 +203,10 @@ impl CreateArgs {
             user: user.name,
             ..CreateAccessKeyRequest::default()
         };
-        let key = client.create_access_key(request).await.inspect_err(unfinished)?;
-        both["access_key_id"] = key.get_ref().access_key_id.as_str().into();
-        both["secret_access_key"] = key.get_ref().secret_access_key.as_str().into();
-        form.write(&both, |_| show_secret(key.get_ref()))
+        let key = warnings::print(client.create_access_key(request).await.inspect_err(unfinished)?);
+        both["access_key_id"] = key.access_key_id.as_str().into();
+        both["secret_access_key"] = key.secret_access_key.as_str().into();
+        form.write(&both, |_| show_secret(&key))
     }
 }
 

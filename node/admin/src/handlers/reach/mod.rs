@@ -1,6 +1,7 @@
-//! Who can reach which bucket: the listing of `ListAccess`, and the warnings of calls that take access away.
+//! Who can reach which bucket: the listing of `ListAccess`, and the warnings of calls that change access.
 
 mod listing;
+mod new_key;
 mod remaining;
 mod state;
 mod wording;

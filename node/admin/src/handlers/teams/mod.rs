@@ -118,6 +118,11 @@ impl Teams for Administrator {
         let admin = authenticated_caller(&request)?;
         let key = self.service()?.register_key(&admin, request.into_inner()).await?;
         audit!(INFO, "admin.access_key_create", %admin, user = key.user, access_key = key.id, "admin registered an access key");
+        Box::pin(
+            self.service()?
+                .warn_of_unusable_key(key.id.clone(), key.scopes.clone()),
+        )
+        .await;
         Ok(Response::new(key))
     }
 }

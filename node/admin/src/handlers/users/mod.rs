@@ -174,6 +174,7 @@ impl Users for Administrator {
             })
             .await?;
         audit!(INFO, "admin.access_key_create", %admin, user = %name, access_key = key.access_key_id, "admin created an access key");
+        Box::pin(service.warn_of_unusable_key(key.access_key_id.clone(), limits.scopes)).await;
         Ok(Response::new(key))
     }
 

@@ -72,6 +72,7 @@ impl AdminService {
             .edit_own_keys(caller, |user| self.add_key(user, limits.clone()))
             .await?;
         audit!(INFO, "console.access_key_create", user = %caller.user(), login = %caller.access_key(), access_key = key.access_key_id, "user created an access key");
+        Box::pin(self.warn_of_unusable_key(key.access_key_id.clone(), limits.scopes)).await;
         Ok(key)
     }
 
