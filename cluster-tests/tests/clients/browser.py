@@ -46,7 +46,7 @@ class Console:
 
     def log_in(self, name, password):
         self.page.goto(self.url)
-        self.page.get_by_label("Name or access key").fill(name)
+        self.page.get_by_label("Access key").fill(name)
         self.page.get_by_label("Password or secret key").fill(password)
         with self.page.expect_navigation():
             self.page.keyboard.press("Enter")

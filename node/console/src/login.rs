@@ -101,6 +101,11 @@ impl Console {
             .flat_map(OidcSettings::enabled_issuers)
             .filter(|issuer| issuer.client_id.is_some())
             .collect();
+        let login_label = if self.config().admin.is_some() {
+            "Access key, or the name of the admin login"
+        } else {
+            "Access key"
+        };
         let body = html! {
             main.alone {
                 form.card method="post" action="login" {
@@ -115,7 +120,7 @@ impl Console {
                     }
                     @if !issuers.is_empty() { p.or { "or" } }
                     input type="hidden" name="next" value=(next.as_str());
-                    label { "Name or access key" input name="access_key" required autofocus[issuers.is_empty()] autocomplete="username" autocapitalize="none"; }
+                    label { (login_label) input name="access_key" required autofocus[issuers.is_empty()] autocomplete="username" autocapitalize="none"; }
                     label { "Password or secret key" input name="secret_key" type="password" required autocomplete="current-password"; }
                     button.primary[issuers.is_empty()] { "Log in" }
                 }

@@ -26,7 +26,7 @@ def test_login_returns_to_the_link(cluster, visit, bucket):
     guest.open(link)
     with guest.refused(403):
         for secret in ("mistyped", key.secret):
-            guest.page.get_by_label("Name or access key").fill(key.id)
+            guest.page.get_by_label("Access key").fill(key.id)
             guest.page.get_by_label("Password or secret key").fill(secret)
             with guest.page.expect_navigation():
                 guest.page.keyboard.press("Enter")

@@ -267,16 +267,19 @@ impl Console {
                 "Too many failed logins. Try again in five minutes.",
             ));
         }
-        let Some(login) = self
-            .check_password(&*policy, form.get("access_key").trim(), form.text("secret_key"))
-            .await
-            .filter(|login| self.credential(&*policy, login).is_some())
-        else {
+        let name = form.get("access_key");
+        let typed = form.verbatim("secret_key");
+        let mut login = self.check_password(&*policy, name, typed.to_owned()).await;
+        // Pasting adds spaces, but a password in the configuration may also have some.
+        if login.is_none() && typed != typed.trim() {
+            login = self.check_password(&*policy, name, typed.trim().to_owned()).await;
+        }
+        let Some(login) = login.filter(|login| self.credential(&*policy, login).is_some()) else {
             throttle.fail(client.address);
             audit!(WARN, "console.login_failed", client = %client.address, "console login failed");
             return Err(Problem::new(
                 StatusCode::FORBIDDEN,
-                "That name and password do not match an active login.",
+                "These do not match an active login. A user logs in with an access key and its secret, not with the user name.",
             ));
         };
         audit!(INFO, "console.login", client = %client.address, login, "console login");
@@ -344,6 +347,15 @@ impl Console {
 }
 
 impl ConsoleContext<'_> {
+    /// A session ends early if its access key expires.
+    pub(crate) fn session_end_ms(&self) -> u64 {
+        self.until_key_expires(self.claims.expires_ms)
+    }
+
+    fn until_key_expires(&self, end_ms: u64) -> u64 {
+        key_expiry(&*self.policy, &self.claims.login).map_or(end_ms, |expiry| expiry.0.min(end_ms))
+    }
+
     /// Only pages of this session contain it.
     pub(crate) fn csrf_token(&self) -> String {
         let mac = |secret: &ClusterSecret| {
@@ -371,9 +383,7 @@ impl ConsoleContext<'_> {
         lifetime: Duration,
     ) -> Result<(String, Duration), Problem> {
         let mut claims = self.claims.share(query, lifetime)?;
-        if let Some(end) = key_expiry(&*self.policy, &self.claims.login) {
-            claims.expires_ms = claims.expires_ms.min(end.0);
-        }
+        claims.expires_ms = self.until_key_expires(claims.expires_ms);
         claims.bucket = Some(bucket);
         let token = self.console.token(&claims, self.caller.credential())?;
         let lifetime_ms = claims
