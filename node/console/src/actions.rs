@@ -2,21 +2,20 @@
 
 mod named_keys;
 mod objects;
+mod users;
 
 use api_admin::proto::{
-    BackendAction, BucketNames, ChangeBackendRequest, ControlJobRequest, CordonRequest,
-    DeleteAccessKeyRequest, DeleteUserRequest, EntityChange, EntityGrant, EntityName, GetLogLevelRequest,
-    JobAction, LogLevel, NewAccessKey, Probe, ProbeBackendRequest, RotateAccessKeyRequest,
-    RotateBucketKeyRequest, UpdateAccessKeyRequest, UserChange,
+    BackendAction, ChangeBackendRequest, ControlJobRequest, CordonRequest, DeleteAccessKeyRequest,
+    DeleteUserRequest, EntityChange, EntityGrant, EntityName, GetLogLevelRequest, JobAction, LogLevel, Probe,
+    ProbeBackendRequest, RotateBucketKeyRequest, UpdateAccessKeyRequest, UserChange,
 };
 use maud::{Html, html};
 use node_common::human::bytes;
-use node_config::{parse_duration, parse_size};
 use node_storage::jobs::JobId;
 
 use crate::context::ConsoleContext;
 use crate::done::Done;
-use crate::html::{copyable, facts, url};
+use crate::html::{facts, url};
 use crate::params::Params;
 use crate::problem::Problem;
 use crate::{calls, credentials, history};
@@ -113,14 +112,8 @@ pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
                 .await?;
             "Log level changed."
         }
-        "create-user" => {
-            context.call::<calls::CreateUser>(user_change(form)?).await?;
-            return Ok(Done::message("User created.").then(url("user", &[("name", &name)])));
-        }
-        "edit-user" => context
-            .call::<calls::UpdateUser>(user_change(form)?)
-            .await
-            .map(|_| "User saved.")?,
+        "create-user" => return Box::pin(users::create(context)).await,
+        "edit-user" => return Box::pin(users::edit(context)).await,
         "enable-user" => {
             context
                 .call::<calls::UpdateUser>(UserChange {
@@ -155,26 +148,11 @@ pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
             context.call::<calls::ChangeEntity>(rights_change(form)).await?;
             "Rights saved."
         }
-        "create-key" => {
-            return Ok(show_secret(
-                &context
-                    .call::<calls::CreateAccessKey>(credentials::new_key(form)?)
-                    .await?,
-            ));
-        }
-        "create-own-key" => return Box::pin(credentials::create_key(context)).await,
-        "delete-own-key" => return Box::pin(credentials::delete_key(context)).await,
+        "create-key" => return Box::pin(credentials::create_key(context)).await,
+        "create-own-key" => return Box::pin(credentials::create_own_key(context)).await,
+        "delete-own-key" => return Box::pin(credentials::delete_own_key(context)).await,
         "temporary-credentials" => return Box::pin(credentials::temporary(context)).await,
-        "rotate-key" => {
-            let grace_ms = form
-                .parsed("grace", parse_duration)?
-                .unwrap_or_default()
-                .as_millis() as u64;
-            let request = RotateAccessKeyRequest { id: name, grace_ms };
-            return Ok(show_secret(
-                &context.call::<calls::RotateAccessKey>(request).await?,
-            ));
-        }
+        "rotate-key" => return Box::pin(credentials::rotate_key(context)).await,
         "enable-key" => {
             context
                 .call::<calls::UpdateAccessKey>(UpdateAccessKeyRequest {
@@ -217,37 +195,6 @@ fn rights_change(form: &Params) -> EntityChange {
         change.leave.extend(field("leave"));
         change.attach.extend(field("attach"));
         change.detach.extend(field("detach"));
-    })
-}
-
-fn user_change(form: &Params) -> Result<UserChange, Problem> {
-    let names = form
-        .get("buckets")
-        .split([',', ' '])
-        .filter(|name| !name.is_empty())
-        .map(str::to_owned)
-        .collect();
-    let rate = |text: &str| {
-        text.parse()
-            .map_err(|_| "expected a whole number of requests per second")
-    };
-    Ok(UserChange {
-        name: form.text("name"),
-        disabled: None,
-        role: form.optional("role"),
-        buckets: Some(BucketNames { names }),
-        create_buckets: Some(form.has("create_buckets")),
-        request_rate: Some(form.parsed("rate", rate)?.unwrap_or(0)),
-        quota_bytes: Some(form.parsed("quota", parse_size)?.unwrap_or(0)),
-    })
-}
-
-fn show_secret(key: &NewAccessKey) -> Done {
-    Done::details(html! {
-        h2 { "New access key" }
-        p { "Save the secret now. It is not shown again." }
-        (copyable("Access key", &key.access_key_id))
-        (copyable("Secret key", &key.secret_access_key))
     })
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod session;
 use std::sync::Arc;
 
 use api_admin::AdminCaller;
+use api_admin::proto::User;
 use api_s3::port::{BucketName, Caller};
 use http::StatusCode;
 use http::uri::Authority;
@@ -66,6 +67,29 @@ impl ConsoleContext<'_> {
             Some(person) => format!("{} ({user})", person.display_name),
             None => user.to_owned(),
         }
+    }
+
+    /// The text with [`Self::label_of`] in place of each word that is the user name of a person.
+    pub(crate) fn with_emails(&self, text: &str) -> String {
+        let replace = |word: &str| {
+            let user = word.trim_end_matches([' ', ',']);
+            if user.starts_with("oidc:") {
+                self.label_of(user) + &word[user.len()..]
+            } else {
+                word.to_owned()
+            }
+        };
+        text.split_inclusive(' ').map(replace).collect()
+    }
+
+    /// Whether the session depends on this access key.
+    pub(crate) fn is_logged_in_with(&self, access_key: &str) -> bool {
+        access_key == &**self.caller.access_key()
+    }
+
+    /// Whether the session depends on a key of this user. The admin login and a person have no such key.
+    pub(crate) fn is_logged_in_as(&self, user: &User) -> bool {
+        user.keys.iter().any(|key| self.is_logged_in_with(&key.id))
     }
 
     /// Whether the limits of the user's key allow an action. Used to hide controls; the gateway decides.

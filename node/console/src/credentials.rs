@@ -1,14 +1,16 @@
-//! The forms of the account page: a user's own access keys, and temporary credentials after single sign-on.
+//! The forms that issue access keys and temporary credentials. Each shows them with client configurations.
 
-use api_admin::proto::CreateAccessKeyRequest;
+use api_admin::proto::{CreateAccessKeyRequest, NewAccessKey, RotateAccessKeyRequest};
 use http::StatusCode;
 use maud::html;
 use node_common::audit;
 use node_common::human::moment;
+use node_config::parse_duration;
 use node_identity::expiry::parse_expiry;
 use node_storage::objects::SessionRequest;
 use raft_types::records::Action;
 
+use crate::calls;
 use crate::client_configs::{ClientKey, Endpoint};
 use crate::context::ConsoleContext;
 use crate::context::session::LIFETIME;
@@ -16,6 +18,38 @@ use crate::done::Done;
 use crate::html::copyable;
 use crate::params::Params;
 use crate::problem::Problem;
+
+/// Words of the service's refusals, and the fields that they concern.
+const FIELDS: [(&str, &str); 5] = [
+    ("scope", "scopes"),
+    ("prefix", "scopes"),
+    ("bucket name", "scopes"),
+    ("description", "description"),
+    ("expir", "expiry"),
+];
+
+/// The endpoint is read first, here and below, because a failure after the call would lose the secret.
+pub(crate) async fn create_key(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
+    let request = new_key(&context.params)?;
+    let endpoint = Endpoint::of(context)?;
+    let created = context.call::<calls::CreateAccessKey>(request).await;
+    let key = created.map_err(|problem| problem.at_mentioned(&FIELDS))?;
+    Ok(show_new_key(&endpoint, &key))
+}
+
+pub(crate) async fn rotate_key(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
+    let grace = context
+        .params
+        .parsed("grace", parse_duration)?
+        .unwrap_or_default();
+    let request = RotateAccessKeyRequest {
+        id: context.params.text("name"),
+        grace_ms: u64::try_from(grace.as_millis()).unwrap_or(u64::MAX),
+    };
+    let endpoint = Endpoint::of(context)?;
+    let key = context.call::<calls::RotateAccessKey>(request).await?;
+    Ok(show_new_key(&endpoint, &key))
+}
 
 /// A key that cannot manage keys is refused first, so that it does not use up its user's changes.
 async fn admit_key_change(context: &ConsoleContext<'_>) -> Result<(), Problem> {
@@ -30,22 +64,17 @@ async fn admit_key_change(context: &ConsoleContext<'_>) -> Result<(), Problem> {
     context.console.key_changes.admit(context.caller.user())
 }
 
-pub(crate) async fn create_key(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
+pub(crate) async fn create_own_key(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
     admit_key_change(context).await?;
     let request = new_key(&context.params)?;
     let endpoint = Endpoint::of(context)?;
     let service = &context.console.services;
-    let created = Box::pin(service.create_own_key(&context.caller, request)).await?;
-    let key = ClientKey {
-        id: &created.access_key_id,
-        secret: &created.secret_access_key,
-        token: None,
-    };
-    let note = "Save the secret now. It is not shown again.";
-    Ok(show("New access key", note, &endpoint, &key))
+    let created = Box::pin(service.create_own_key(&context.caller, request)).await;
+    let key = created.map_err(|error| Problem::from(error).at_mentioned(&FIELDS))?;
+    Ok(show_new_key(&endpoint, &key))
 }
 
-pub(crate) async fn delete_key(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
+pub(crate) async fn delete_own_key(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
     admit_key_change(context).await?;
     let service = &context.console.services;
     Box::pin(service.delete_own_key(&context.caller, context.params.get("name"))).await?;
@@ -82,6 +111,16 @@ pub(crate) async fn temporary(context: &ConsoleContext<'_>) -> Result<Done, Prob
     Ok(show("Temporary credentials", &note, &endpoint, &key))
 }
 
+fn show_new_key(endpoint: &Endpoint, created: &NewAccessKey) -> Done {
+    let key = ClientKey {
+        id: &created.access_key_id,
+        secret: &created.secret_access_key,
+        token: None,
+    };
+    let note = "Save the secret now. It is not shown again.";
+    show("New access key", note, endpoint, &key)
+}
+
 fn show(title: &str, note: &str, endpoint: &Endpoint, key: &ClientKey<'_>) -> Done {
     Done::details(html! {
         h2 { (title) }
@@ -89,11 +128,12 @@ fn show(title: &str, note: &str, endpoint: &Endpoint, key: &ClientKey<'_>) -> Do
         (copyable("Access key", key.id))
         (copyable("Secret key", key.secret))
         @if let Some(token) = key.token { (copyable("Session token", token)) }
+        p { "Endpoint " code { (endpoint.url) } ", region " code { (endpoint.region) } }
         (endpoint.configs(key))
     })
 }
 
-pub(crate) fn new_key(form: &Params) -> Result<CreateAccessKeyRequest, Problem> {
+fn new_key(form: &Params) -> Result<CreateAccessKeyRequest, Problem> {
     let actions = Action::ALL
         .iter()
         .map(|action| action.name())
@@ -114,6 +154,7 @@ pub(crate) fn new_key(form: &Params) -> Result<CreateAccessKeyRequest, Problem> 
             .lines()
             .map(str::trim)
             .filter(|line| !line.is_empty())
+            .map(|line| line.trim_start_matches("s3://").trim_start_matches('/'))
             .map(str::to_owned)
             .collect(),
         expires_ms: form.parsed("expiry", parse_expiry)?,

@@ -59,6 +59,15 @@ impl Problem {
         }
     }
 
+    /// Like [`Self::at`], for a call that checks several fields. `fields` are words of its refusals, and their fields.
+    pub(crate) fn at_mentioned(self, fields: &[(&str, &str)]) -> Self {
+        let message = self.message.to_lowercase();
+        match fields.iter().find(|(words, _)| message.contains(words)) {
+            Some((_, name)) => self.at(name),
+            None => self,
+        }
+    }
+
     fn names_field(&self) -> bool {
         let named = self
             .message

@@ -69,6 +69,16 @@ function replaceContent(main, fresh) {
 }
 
 /**
+ * The sidebar shows the login's role, and the sections that it may open.
+ * @param {Document} copy
+ */
+function replaceSidebar(copy) {
+  const side = document.querySelector(".side");
+  const fresh = copy.querySelector(".side");
+  if (side && fresh && side.textContent !== fresh.textContent) side.replaceWith(fresh);
+}
+
+/**
  * Replaces the content with a fresh copy, or says that this failed. An open form or question postpones it.
  * @param {() => boolean} [isWanted] Checked once the copy has arrived.
  * @returns {Promise<boolean>} Whether the content is now current.
@@ -79,7 +89,8 @@ export async function refresh(isWanted = () => true) {
   const number = ++refreshes;
   try {
     const response = await fetch(location.href, { signal: AbortSignal.timeout(TIMEOUT_MS) });
-    const fresh = new DOMParser().parseFromString(await response.text(), "text/html").querySelector("main");
+    const copy = new DOMParser().parseFromString(await response.text(), "text/html");
+    const fresh = copy.querySelector("main");
     if (response.redirected) void leave(response.url);
     if (response.redirected || number !== refreshes || !isWanted()) return false;
     if (!fresh) throw new Error("This node is not ready.");
@@ -93,6 +104,7 @@ export async function refresh(isWanted = () => true) {
     const unfolded = [...main.querySelectorAll("details")].filter((details) => details.open).map(foldKey);
     for (const details of fresh.querySelectorAll("details")) details.open ||= unfolded.includes(foldKey(details));
     if (fresh.innerHTML !== main.innerHTML) replaceContent(main, fresh);
+    replaceSidebar(copy);
     warn();
     return true;
   } catch (error) {

@@ -75,7 +75,7 @@ pub(crate) fn acl_card(view: &BucketView<'_>, settings: &BucketSettings) -> Html
     let content = html! {
         @if documents.grants.is_empty() { (not_set("Objects can have ACLs of their own.")) } @else {
             dl { @for grant in &documents.grants {
-                dt { (name(grantee(&grant.grantee))) }
+                dt { (name(&view.context.with_emails(grantee(&grant.grantee)))) }
                 dd { (format!("{:?}", grant.permission)) @if grant.is_public() { " " (public) } }
             } }
         }

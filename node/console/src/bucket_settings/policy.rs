@@ -44,7 +44,7 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
         }
     };
     let rows = html! {
-        @for (index, statement) in statements.iter().enumerate() { (row(&editor, index, statement)) }
+        @for (index, statement) in statements.iter().enumerate() { (row(view.context, &editor, index, statement)) }
     };
     let content = html! {
         @if stored.is_empty() { (not_set("Only the bucket's users have access, unless an ACL grants more.")) }
@@ -88,7 +88,7 @@ fn public_fields() -> Html {
     }
 }
 
-fn row(editor: &Editor, index: usize, statement: &Value) -> Html {
+fn row(context: &ConsoleContext<'_>, editor: &Editor, index: usize, statement: &Value) -> Html {
     let is_deny = statement["Effect"] == "Deny";
     let consequence = if is_deny {
         "Requests that this statement denies may then be allowed."
@@ -98,15 +98,15 @@ fn row(editor: &Editor, index: usize, statement: &Value) -> Html {
     html! {
         tr {
             th scope="row" {
-                (element(statement, "Principal", "arn:aws:iam:::user/", "Everyone"))
+                (element(context, statement, "Principal", "arn:aws:iam:::user/", "Everyone"))
                 @if is_public(statement, &editor.bucket) { " " (badge("warn", "Grants public access")) }
             }
             td.wrap { div {
                 @if is_deny { (badge("bad", "Deny")) } @else { (badge("good", "Allow")) }
-                " " (element(statement, "Action", "s3:", "Every action"))
+                " " (element(context, statement, "Action", "s3:", "Every action"))
             } }
             td.wrap { div {
-                (element(statement, "Resource", "arn:aws:s3:::", "Everything"))
+                (element(context, statement, "Resource", "arn:aws:s3:::", "Everything"))
                 @for condition in conditions(statement) { div { small { (name(&condition)) } } }
             } }
             td { div.controls { @if editor.is_allowed {
@@ -117,7 +117,7 @@ fn row(editor: &Editor, index: usize, statement: &Value) -> Html {
 }
 
 /// The values of an element or its negation, without their usual `prefix` and with `all` in place of `*`.
-fn element(statement: &Value, key: &str, prefix: &str, all: &str) -> Html {
+fn element(context: &ConsoleContext<'_>, statement: &Value, key: &str, prefix: &str, all: &str) -> Html {
     let negated = statement
         .get(format!("Not{key}"))
         .filter(|value| !value.is_null());
@@ -127,7 +127,7 @@ fn element(statement: &Value, key: &str, prefix: &str, all: &str) -> Html {
         .map(|value| value.strip_prefix(prefix).unwrap_or(value))
         .map(|value| if value == "*" { all } else { value })
         .collect();
-    html! { @if negated.is_some() { (all) " except " } (name(&short.join(", "))) }
+    html! { @if negated.is_some() { (all) " except " } (name(&context.with_emails(&short.join(", ")))) }
 }
 
 fn conditions(statement: &Value) -> Vec<String> {

@@ -10,8 +10,7 @@ use super::users::{KEY_COLUMNS, key_cells, key_form};
 use crate::client_configs::{ClientKey, Endpoint};
 use crate::context::ConsoleContext;
 use crate::html::{
-    Page, action, badge, bar, card, card_with, copyable, destructive, dialog, facts, heading, name, table,
-    tile, url,
+    Page, action, bar, card, card_with, copyable, destructive, dialog, facts, heading, name, table, tile, url,
 };
 use crate::problem::Problem;
 
@@ -29,12 +28,12 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         token: session.map(|_| "YOUR_SESSION_TOKEN"),
     };
     let content = html! {
-        (heading("Account", html! { "Logged in as " (name(context.display_name())) " until " (moment(context.claims.expires_ms)) }, html! {}))
+        (heading("Account", html! { "Logged in as " (name(context.display_name())) " until " (moment(context.session_end_ms())) }, html! {}))
         @if login == CONSOLE_ADMIN {
             (card("Access keys", html! { p { "This login works only in the console. For an S3 client, " a href="users" { "create a user" } " and give it a key." } }))
         } @else {
             (usage(context, &account))
-            @if let Some(session) = session { (sign_on(session)) } @else { (keys(&account, login)) }
+            @if let Some(session) = session { (sign_on(context, session)) } @else { (keys(context, &account)) }
         }
         (card("Connect a client", html! {
             div.stack {
@@ -75,10 +74,11 @@ fn usage(context: &ConsoleContext<'_>, account: &Account) -> Html {
     }
 }
 
-fn sign_on(session: &Session) -> Html {
+fn sign_on(context: &ConsoleContext<'_>, session: &Session) -> Html {
     let content = html! {
         @if let SessionParent::Roles { issuer, roles, .. } = &session.parent {
             (facts(&[
+                ("Shown to others as", &name(&context.label_of(&session.credential.user))),
                 ("Identity provider", &name(issuer)),
                 ("Roles", &name(&roles.join(", "))),
             ]))
@@ -89,13 +89,13 @@ fn sign_on(session: &Session) -> Html {
     card_with("Single sign-on", controls, content)
 }
 
-fn keys(account: &Account, login: &str) -> Html {
+fn keys(context: &ConsoleContext<'_>, account: &Account) -> Html {
     let rows = html! {
         @for key in &account.user.keys {
             tr {
-                (key_cells(key))
+                (key_cells(context, key))
                 td { div.controls {
-                    @if key.id == login { (badge("info", "This login")) } @else {
+                    @if !context.is_logged_in_with(&key.id) {
                         (destructive("Delete", &url("delete-own-key", &[("name", &key.id)]), &format!("The key {} is deleted permanently, and its clients lose access.", key.id)))
                     }
                 } }

@@ -110,7 +110,7 @@ fn grants(context: &ConsoleContext<'_>, key: &NamedKey) -> Html {
         @for (kind, grantee) in users.chain(buckets) {
             @let target = url("grant-named-key", &[("name", &key.name), (kind, grantee), ("revoke", "on")]);
             tr {
-                th scope="row" { (name(grantee)) }
+                th scope="row" { (name(&context.with_emails(grantee))) }
                 td { (kind) }
                 td { @if may_grant { div.controls { (destructive("Revoke", &target, "Reads and writes that rely on this grant will fail.")) } } }
             }

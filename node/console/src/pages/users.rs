@@ -1,6 +1,8 @@
 //! Users and their access keys.
 
-use api_admin::proto::{EntityName, ListUsersRequest, User, UserAccessKey};
+use api_admin::proto::{
+    Entity, EntityName, ListBucketsRequest, ListEntitiesRequest, ListUsersRequest, User, UserAccessKey,
+};
 use http::StatusCode;
 use maud::{Html, html};
 use node_admin::handlers::users::editable_state;
@@ -14,33 +16,85 @@ use crate::calls;
 use crate::context::ConsoleContext;
 use crate::html::{
     Page, action, badge, bar, card, checkbox, destructive, dialog, empty, heading, input, name, next_page,
-    select, table, tile, url,
+    notice, select, table, tile, url, when,
 };
 use crate::params::digest;
 use crate::problem::Problem;
 
 pub(super) const KEY_COLUMNS: [&str; 6] = ["Access key", "Status", "Allows", "Scope", "Expires", ""];
 
+/// A search reads further pages of users until it has this many.
+const ENOUGH_MATCHES: usize = 100;
+const ENDS_SESSION: &str = " You are logged in with it, so your session ends.";
+/// From the lowest to the highest.
+const ROLES: [(&str, &str); 4] = [
+    ("none", "None"),
+    ("viewer", "Viewer"),
+    ("operator", "Operator"),
+    ("admin", "Admin"),
+];
+
+struct ListedUser {
+    user: User,
+    entity: Option<Entity>,
+    /// The start of the service's page that has the user.
+    after: String,
+}
+
+fn contains(text: &str, search: &str) -> bool {
+    text.to_lowercase().contains(&search.to_lowercase())
+}
+
+/// The users whose name or access key has the text `search`, and where the list continues.
+async fn matching(
+    context: &ConsoleContext<'_>,
+    search: &str,
+) -> Result<(Vec<ListedUser>, Option<String>), Problem> {
+    let mut found = Vec::new();
+    let mut after = context.params.optional("after");
+    loop {
+        let request = ListUsersRequest { after: after.clone() };
+        let mut page = context.call::<calls::ListUsers>(request).await?;
+        page.users
+            .retain(|user| contains(&user.name, search) || user.keys.iter().any(|key| key.id == search));
+        if !page.users.is_empty() {
+            let request = ListEntitiesRequest {
+                kind: "user".to_owned(),
+                after: after.clone(),
+            };
+            let entities = context.call::<calls::ListEntities>(request).await?.entities;
+            found.extend(page.users.into_iter().map(|user| ListedUser {
+                entity: entities.iter().find(|entity| entity.name == user.name).cloned(),
+                after: after.clone().unwrap_or_default(),
+                user,
+            }));
+        }
+        after = page.next;
+        if after.is_none() || found.len() >= ENOUGH_MATCHES {
+            return Ok((found, after));
+        }
+    }
+}
+
 pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
-    let page = context
-        .call::<calls::ListUsers>(ListUsersRequest {
-            after: context.params.optional("after"),
-        })
-        .await?;
-    let names = page.users.iter().flat_map(|user| user.buckets.clone()).collect();
+    let search = context.params.get("search");
+    let (users, next) = Box::pin(matching(context, search)).await?;
+    let names = users
+        .iter()
+        .flat_map(|listed| listed.user.buckets.clone())
+        .collect();
     let public = PublicBuckets::named(context, names).await;
-    let entities = groups::entities(context, "user").await?.entities;
-    let fields =
-        html! { (input("Name", "name", "", "Letters, digits and +.@_-")) (settings(&User::default())) };
+    let fields = html! { (input("Name", "name", "", "Letters, digits and +.@_-")) (settings(context, &User::default())) };
     let create = html! { a.button href="groups" { "Groups" } @if context.may::<calls::CreateUser>() { (dialog("Create user", "create-user", fields)) } };
     let rows = html! {
-        @for user in &page.users {
+        @for listed in &users {
+            @let user = &listed.user;
             tr {
-                th scope="row" { a href=(url("user", &[("name", &user.name), ("after", context.params.get("after"))])) { (name(&user.name)) } }
-                td { (status(user)) }
+                th scope="row" { a href=(url("user", &[("name", &user.name), ("after", &listed.after)])) { (name(&user.name)) } }
+                td { (status(context, user)) }
                 td { (user.role) }
                 td.wrap {
-                    @let rights = entities.iter().find(|entity| entity.name == user.name).map(groups::summary).unwrap_or_default();
+                    @let rights = listed.entity.as_ref().map(groups::summary).unwrap_or_default();
                     (public.list_or(&user.buckets, if crate::html::is_blank(&rights) { "own only" } else { "" }))
                     (rights)
                 }
@@ -49,25 +103,34 @@ pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
             }
         }
     };
-    let people = people(context).await?;
+    let people = people(context, search).await?;
     let content = html! {
         (heading("Users", "Changes hold on every node at once.", create))
         section.card {
-            @if page.users.is_empty() { (empty("No users yet", "Create one, then give it an access key.")) } @else {
+            form.filters action="users" role="search" {
+                label.wide { "Search users" input name="search" type="search" value=(search) placeholder="Name, email or access key" autocomplete="off" autocapitalize="none"; }
+                button { "Search" }
+            }
+            @if users.is_empty() && !search.is_empty() { (empty("No matching users", "Enter a part of a name, or a whole access key.")) }
+            @else if users.is_empty() { (empty("No users yet", "Create one, then give it an access key.")) } @else {
                 (table("Users", &["User", "Status", "Role", "Buckets", ">Keys", "Owns"], rows))
             }
-            (next_page(page.next.map(|next| url("users", &[("after", &next)]))))
+            (next_page(next.map(|next| url("users", &[("after", &next), ("search", search)]))))
         }
         (people)
     };
     Ok(Page::new("Users", content))
 }
 
-async fn people(context: &ConsoleContext<'_>) -> Result<Html, Problem> {
-    let people = context
+async fn people(context: &ConsoleContext<'_>, search: &str) -> Result<Html, Problem> {
+    let mut people = context
         .call::<calls::ListPeople>(Default::default())
         .await?
         .people;
+    people.retain(|person| {
+        let texts = [&person.display_name, &person.email, &person.user];
+        texts.iter().any(|text| contains(text, search))
+    });
     let rows = html! {
         @for person in &people {
             tr {
@@ -87,6 +150,7 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let user = find(context).await?;
     let names = user.buckets.iter().cloned().collect();
     let public = PublicBuckets::named(context, names).await;
+    let owned = Box::pin(owned_buckets(context, &user.name)).await?;
     let mut no_buckets = "Own only";
     let rights = if user.file_managed {
         html! {}
@@ -102,17 +166,24 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     let seen = digest(editable_state(&user));
     let link = |action, on| url(action, &[("name", &user.name), ("on", on), ("seen", &seen)]);
     let may_edit = context.may::<calls::UpdateUser>() && !user.file_managed;
+    let own_session = if context.is_logged_in_as(&user) {
+        " You are this user, so your session ends."
+    } else {
+        ""
+    };
     let controls = html! {
         @if may_edit {
             (dialog("Create access key", &link("create-key", ""), key_form()))
-            (dialog("Edit user", &link("edit-user", ""), settings(&user)))
+            (dialog("Edit user", &link("edit-user", ""), settings(context, &user)))
             @if user.disabled { (action("Enable user", &link("enable-user", "1"))) }
-            @else { (destructive("Disable user", &link("enable-user", ""), "All its access keys, sessions and share links stop working until you enable it again.")) }
-            (destructive("Delete user", &link("delete-user", ""), &format!("The user {} and all its access keys are deleted permanently.", user.name)))
+            @else { (destructive("Disable user", &link("enable-user", ""), &format!("All access keys, sessions and share links of {} stop working until an admin enables it again.{own_session}", user.name))) }
+            @if owned.is_empty() {
+                (destructive("Delete user", &link("delete-user", ""), &format!("The user {} and all its access keys are deleted permanently.{own_session}", user.name)))
+            } @else { small { "To delete this user, first give away or delete its buckets." } }
         }
     };
     let content = html! {
-        (heading(name(&user.name), html! { (status(&user)) @if user.file_managed { " Change it in the cluster settings, or in the configuration file if that has it." } }, controls))
+        (heading(name(&user.name), html! { (status(context, &user)) @if user.file_managed { " Change it in the cluster settings, or in the configuration file if that has it." } }, controls))
         div.tiles {
             (tile("Admin role", &user.role, "For the console and the HTTP API"))
             (tile("Buckets", public.list_or(&user.buckets, no_buckets), if user.create_buckets { "May create buckets" } else { "May not create buckets" }))
@@ -121,7 +192,7 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
         }
         (rights)
         (card("Access keys", if user.keys.is_empty() { empty("No access keys", "This user cannot connect until it has one.") } else {
-            table("Access keys", &KEY_COLUMNS, html! { @for key in &user.keys { (key_row(key, &seen, may_edit)) } })
+            table("Access keys", &KEY_COLUMNS, html! { @for key in &user.keys { (key_row(context, key, &seen, may_edit)) } })
         }))
         (reachable)
     };
@@ -148,12 +219,29 @@ async fn find(context: &ConsoleContext<'_>) -> Result<User, Problem> {
     }
 }
 
-fn status(user: &User) -> Html {
-    match (user.file_managed, user.disabled) {
+async fn owned_buckets(context: &ConsoleContext<'_>, user: &str) -> Result<Vec<String>, Problem> {
+    let mut names = Vec::new();
+    let mut after = None;
+    loop {
+        let page = context
+            .call::<calls::ListBuckets>(ListBucketsRequest { after, limit: 0 })
+            .await?;
+        let owned = page.buckets.into_iter().filter(|bucket| bucket.owner == user);
+        names.extend(owned.map(|bucket| bucket.name));
+        after = page.next;
+        if after.is_none() {
+            return Ok(names);
+        }
+    }
+}
+
+fn status(context: &ConsoleContext<'_>, user: &User) -> Html {
+    let state = match (user.file_managed, user.disabled) {
         (true, _) => badge("", "In the settings"),
         (_, true) => badge("warn", "Disabled"),
         _ => badge("good", "Active"),
-    }
+    };
+    html! { (state) @if context.is_logged_in_as(user) { " " (badge("info", "You")) } }
 }
 
 fn quota(user: &User) -> Html {
@@ -163,17 +251,19 @@ fn quota(user: &User) -> Html {
     }
 }
 
-fn settings(user: &User) -> Html {
-    let roles = [
-        ("none", "None"),
-        ("viewer", "Viewer"),
-        ("operator", "Operator"),
-        ("admin", "Admin"),
-    ];
+fn settings(context: &ConsoleContext<'_>, user: &User) -> Html {
+    let roles = ROLES.iter().map(|(role, _)| *role);
+    let lower_roles = Vec::from_iter(roles.take_while(|role| *role != user.role));
+    let buckets_hint = "The user can read, write, delete and share everything in them. Separate names with commas; * means all. \
+        For one folder or only for reading, leave the bucket out, and use “Grant access” on the user's page.";
     html! {
-        (input("Buckets", "buckets", &user.buckets.join(", "), "Besides its own. Separate names with commas; * means all."))
+        (input("Buckets with full access", "buckets", &user.buckets.join(", "), buckets_hint))
         (checkbox("May create buckets", "create_buckets", user.create_buckets))
-        (select("Admin role", "role", &user.role, &roles))
+        (select("Admin role", "role", &user.role, &ROLES))
+        (when("role", &["admin"], html! { p.hint { "An admin controls the cluster, and can give itself full access to every bucket." } }))
+        @if context.is_logged_in_as(user) {
+            (when("role", &lower_roles, notice("warn", "This is your own role", "You lose it at once, and only another admin can give it back.")))
+        }
         (input("Quota", "quota", &format_size(user.quota_bytes), "For the buckets that it owns, such as 100GiB. 0 means none."))
         (input("Request rate", "rate", &user.request_rate.to_string(), "Per second on each node. 0 means no limit."))
     }
@@ -186,24 +276,24 @@ pub(super) fn key_form() -> Html {
         label {
             "Scope"
             textarea name="scopes" rows="2" spellcheck="false" {}
-            small { "One BUCKET or BUCKET/PREFIX per line; empty for all of the user's. A limited key has no admin role." }
+            small { "One BUCKET or BUCKET/PREFIX per line. With no scope and every action, the key has all the user's rights, and only then its admin role." }
         }
         (input("Expires", "expiry", "", "Such as 90d or 2030-01-31. Empty means never."))
     }
 }
 
 /// All of [`KEY_COLUMNS`] but the controls.
-pub(super) fn key_cells(key: &UserAccessKey) -> Html {
+pub(super) fn key_cells(context: &ConsoleContext<'_>, key: &UserAccessKey) -> Html {
     html! {
         th scope="row" { code { (key.id) } br; small { (name(&key.description)) } }
-        td { (badge(if key.status == "active" { "good" } else { "warn" }, &key.status)) }
+        td { (badge(if key.status == "active" { "good" } else { "warn" }, &key.status)) @if context.is_logged_in_with(&key.id) { " " (badge("info", "This login")) } }
         td { (list_or(&key.actions, "all")) }
         td.wrap { (name(&list_or(&key.scopes, "all"))) }
         td { (key.expires_ms.map_or_else(|| "never".to_owned(), moment)) }
     }
 }
 
-fn key_row(key: &UserAccessKey, seen: &str, may_edit: bool) -> Html {
+fn key_row(context: &ConsoleContext<'_>, key: &UserAccessKey, seen: &str, may_edit: bool) -> Html {
     let link = |action, on| url(action, &[("name", &key.id), ("on", on), ("seen", seen)]);
     let graces = [
         ("0", "Delete it now"),
@@ -211,14 +301,23 @@ fn key_row(key: &UserAccessKey, seen: &str, may_edit: bool) -> Html {
         ("1d", "Keep it for 1 day"),
         ("7d", "Keep it for 7 days"),
     ];
+    let is_login = context.is_logged_in_with(&key.id);
+    let own_session = if is_login { ENDS_SESSION } else { "" };
+    let rotation = html! {
+        p { "A new key gets the same limits and expiry." }
+        @if is_login { (notice("warn", "You are logged in with this key", "Your session ends with it. Save the new key, and log in with that.")) }
+        (select("The old key", "grace", "1d", &graces))
+    };
     html! {
         tr {
-            (key_cells(key))
+            (key_cells(context, key))
             td { @if may_edit { div.controls {
-                (dialog("Rotate", &link("rotate-key", ""), html! { p { "A new key gets the same limits and expiry." } (select("The old key", "grace", "1d", &graces)) }))
                 @if key.status == "disabled" { (action("Enable", &link("enable-key", "1"))) }
-                @else { (destructive("Disable", &link("enable-key", ""), "Clients that use this key are rejected until you enable it again.")) }
-                (destructive("Delete", &link("delete-key", ""), &format!("The key {} is deleted permanently, and its clients lose access.", key.id)))
+                @else if key.status != "expired" {
+                    (dialog("Rotate", &link("rotate-key", ""), rotation))
+                    (destructive("Disable", &link("enable-key", ""), &format!("The key {} is rejected until an admin enables it again.{own_session}", key.id)))
+                }
+                (destructive("Delete", &link("delete-key", ""), &format!("The key {} is deleted permanently, and its clients lose access.{own_session}", key.id)))
             } } }
         }
     }
