@@ -27,7 +27,7 @@
 //! | transport and messages | `network` |
 //! | databases | `state_machine`, `snapshot`, `state`, `log` |
 //! | files | `torn_tail`, `directory`, `rocksdb_options` |
-//! | foundation | `consensus`, `clock`, `timing`, `memory`, `telemetry`, `failpoint`, `random`, `fatal`, `error` |
+//! | foundation | `consensus`, `clock`, `tick`, `timing`, `memory`, `telemetry`, `failpoint`, `random`, `fatal`, `error` |
 //!
 //! # Out of scope
 //!
@@ -70,6 +70,7 @@ mod state_machine;
 mod store;
 mod symptoms;
 mod telemetry;
+mod tick;
 mod timing;
 mod torn_tail;
 
@@ -100,3 +101,4 @@ pub use peering::{Admission, Divergence, Join, Peering, Witness};
 pub use session::{ExecuteError, OpenSessionError, Session, SessionOptions};
 pub use state::{NotInMemory, RowWatch, StatePosition, View};
 pub use store::{Condition, OpenOptions, Store};
+pub use tick::next_tick;

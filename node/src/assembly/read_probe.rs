@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use node_common::names;
-use node_storage::jobs::{BackgroundTask, BackgroundTasks, StepError};
+use node_storage::jobs::{BackgroundTask, BackgroundTasks, StepError, next_tick};
 use node_storage::metadata::Metadata;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -49,7 +49,11 @@ impl BackgroundTask for ProbeReads {
 
     async fn wait(&mut self) {
         let answered = *self.answers.borrow();
-        sleep(if answered { INTERVAL } else { AGAIN }).await;
+        if answered {
+            next_tick(INTERVAL).await;
+        } else {
+            sleep(AGAIN).await;
+        }
     }
 
     async fn step(&mut self) -> Result<(), StepError> {

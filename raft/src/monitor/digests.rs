@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use raft_time::Age as _;
 use tokio::sync::watch;
-use tokio::time::sleep;
 
 use super::tasks::INTERVAL;
 use crate::MetadataHandle;
 use crate::consensus::Proposal;
 use crate::log::batch::CommandBatch;
 use crate::network::wire::StateChecksum;
+use crate::tick::next_tick;
 
 /// States are also compared this long after a node has started.
 const AFTER_BOOT: Duration = Duration::from_secs(60);
@@ -35,11 +35,12 @@ async fn request(handle: MetadataHandle, scan_time: watch::Receiver<Duration>) {
     let mut last = raft_time::monotonic();
     let mut checked_boot = None;
     loop {
-        sleep(INTERVAL).await;
+        next_tick(INTERVAL).await;
         let boot = shared.health.known.lock().peers.last_boot;
         let is_after_boot = checked_boot != Some(boot) && boot.age() >= AFTER_BOOT;
         let rest = shared.health.timing.digest_rest(*scan_time.borrow());
-        if !is_after_boot && last.age() < rest {
+        // Rounded to the nearest tick.
+        if !is_after_boot && last.age() + INTERVAL / 2 < rest {
             continue;
         }
         last = raft_time::monotonic();
@@ -59,7 +60,7 @@ async fn compute(handle: MetadataHandle, scan_time: watch::Sender<Duration>) {
     // Dropped with this task, which stops the scan.
     let running = Arc::new(());
     loop {
-        sleep(INTERVAL).await;
+        next_tick(INTERVAL).await;
         let Some(view) = shared.state.take_checkpoint_view() else {
             continue;
         };

@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 use openraft::async_runtime::watch::WatchReceiver;
 use raft_time::Age as _;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::{digests, history};
 use crate::consensus::{RaftId, ServerWatch};
 use crate::handle::Shared;
 use crate::network::wire::Stage;
+use crate::tick::next_tick;
 use crate::{FatalCause, MetadataHandle, Role};
 
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);
@@ -152,7 +153,9 @@ async fn keep_record(handle: MetadataHandle) {
         if health.abstains() {
             catch_up(&handle).await;
         }
-        if saved_at.is_none_or(|at| at.age() >= SAVE_INTERVAL) && shared.has_peers() {
+        // Rounded to the nearest tick.
+        let is_due = saved_at.is_none_or(|at| at.age() + INTERVAL / 4 >= SAVE_INTERVAL);
+        if is_due && shared.has_peers() {
             saved_at = Some(raft_time::monotonic());
             let term = shared.leadership.borrow().term;
             let last_index = shared.log.last_log_id().map_or(0, |last| last.index());
@@ -162,7 +165,7 @@ async fn keep_record(handle: MetadataHandle) {
                 tracing::debug!(%error, "cannot save the watermarks");
             }
         }
-        sleep(INTERVAL / 2).await;
+        next_tick(INTERVAL / 2).await;
     }
 }
 

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use crate::clock::{ClockVerdict, ComparedClock};
 use crate::handle::MetadataHandle;
 use crate::telemetry::ClockMetrics;
+use crate::tick::next_tick;
 
 /// Interval between clock checks. Stamping an entry also checks the clock.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -43,7 +44,8 @@ impl ClockGuard {
                 said = verdict;
             }
             let stopped = stopping.wait_for(|&stopping| stopping);
-            if tokio::time::timeout(INTERVAL, stopped).await.is_ok() {
+            let deadline = next_tick(INTERVAL).deadline();
+            if tokio::time::timeout_at(deadline, stopped).await.is_ok() {
                 return;
             }
         }

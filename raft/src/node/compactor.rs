@@ -15,6 +15,7 @@ use crate::log::LogStore;
 use crate::snapshot::SnapshotStore;
 use crate::state::StateStore;
 use crate::state_machine::RaftCore;
+use crate::tick::next_tick;
 
 /// Periodically checks the log against its limits, and triggers snapshots and purges.
 pub(super) struct Compactor {
@@ -29,13 +30,13 @@ pub(super) struct Compactor {
 impl Compactor {
     /// Runs until the core stops.
     pub(super) async fn run(self) {
-        let mut checks = tokio::time::interval(self.limits.check_interval);
-        checks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut check_at = tokio::time::Instant::now();
         let mut built: Option<(u64, Instant)> = None;
         let mut leads_since = None;
         let mut reported = Vec::new();
         loop {
-            checks.tick().await;
+            tokio::time::sleep_until(check_at).await;
+            check_at = next_tick(self.limits.check_interval).deadline();
             let facts = self.facts(&mut built, &mut leads_since);
             let plan = plan(&self.limits, &facts);
             if plan.given_up != reported {

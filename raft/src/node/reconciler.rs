@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use crate::consensus::{Peer, RaftId};
 use crate::handle::{MetadataHandle, SoleLeader, alone_in};
 use crate::members::{Facts, Plan, Seat, Step, plan};
+use crate::tick::next_tick;
 
 /// Poll interval for events that do not change the table, such as a learner catching up or a node reconnecting.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -65,7 +66,8 @@ impl Reconciler {
                 Err(error) => tracing::warn!(error = &*error, "membership change did not complete"),
             }
             // Continue on a change or a timeout. The handle keeps the channel open.
-            let _ = tokio::time::timeout(INTERVAL, nodes.changed()).await;
+            let deadline = next_tick(INTERVAL).deadline();
+            let _ = tokio::time::timeout_at(deadline, nodes.changed()).await;
         }
     }
 

@@ -13,7 +13,7 @@ use node_backend::{BodyMemory, Class};
 use node_common::chain;
 use node_common::findings::Code;
 use node_config::{BackendKind, BackendSettings, ClusterSettings};
-use node_storage::jobs::LocalNodeStatus;
+use node_storage::jobs::{LocalNodeStatus, next_tick};
 use node_storage::metadata::Metadata;
 use node_storage::replicas::{AttachError, Backends, was_removed};
 use raft_time::Age as _;
@@ -176,7 +176,7 @@ impl Keeper {
 async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTreeMap<BackendName, Keeper>) {
     let mut followed = None;
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        next_tick(INTERVAL).await;
         // Other readers of the metadata report a failure.
         let _ = parts.access.follow(&parts.metadata.local());
         mounts::close_removed(&parts.access.disks, &parts.metadata);
@@ -220,7 +220,7 @@ async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTre
 /// Runs beside [`keep`], which must still report a disk on which this check hangs.
 async fn watch_mount(parts: AttachParts, name: BackendName) {
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        next_tick(INTERVAL).await;
         if let Some(disk) = parts.access.disks.get(&name) {
             mounts::check(&disk, &parts.metadata, &parts.backends).await;
         }
@@ -241,12 +241,16 @@ async fn probe_writes(parts: AttachParts, settings: BackendSettings) {
 
 async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapter) {
     let mut told = None;
-    let mut pause = INTERVAL;
+    // `None` while the backend is usable.
+    let mut pause = Some(INTERVAL);
     let mut checked = raft_time::monotonic();
     let mut key = parts.access.secrets.get(&settings.name);
     let mut retries = RetrySchedule::default();
     loop {
-        tokio::time::sleep(std::mem::replace(&mut pause, INTERVAL)).await;
+        match pause.replace(INTERVAL) {
+            Some(pause) => tokio::time::sleep(pause).await,
+            None => next_tick(INTERVAL).await,
+        }
         let current_key = parts.access.secrets.get(&settings.name);
         if key != current_key {
             key = current_key;
@@ -260,10 +264,12 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
                     .local_status
                     .set_problem_of(Code::BackendNotAttached, settings.name.as_str(), None);
             }
-            if checked.age() >= DIRECTORY_CHECK && parts.access.local_directory(&settings).is_some() {
+            let is_due_before_next_tick = checked.age() + INTERVAL > DIRECTORY_CHECK;
+            if is_due_before_next_tick && parts.access.local_directory(&settings).is_some() {
                 parts.check_directory(&settings).await;
                 checked = raft_time::monotonic();
             }
+            pause = None;
             continue;
         }
         if !retries.is_due(&parts.backends, &settings.name) {
@@ -281,7 +287,7 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
             .backends
             .note_attach_error(&parts.metadata.local(), &settings.name, &error);
         if settings.kind.is_provider() {
-            pause = error.retry_after().unwrap_or_default().max(INTERVAL);
+            pause = Some(error.retry_after().unwrap_or_default().max(INTERVAL));
         }
         // Log each error once, until it changes.
         let why = chain(&error) + &parts.remedy(&settings, &error).unwrap_or_default();

@@ -67,7 +67,7 @@ impl Running<'_> {
         let Some(tls) = self.tls.clone() else {
             return std::future::pending().await;
         };
-        sleep(CERTIFICATE_CHECK).await;
+        raft::next_tick(CERTIFICATE_CHECK).await;
         let refresh = raft_time::spawn_blocking(move || tls.refresh().map_err(|error| error.to_string()));
         let failure = refresh.await.unwrap_or_else(|error| Err(error.to_string())).err();
         let problem = failure

@@ -34,6 +34,7 @@ pub use history::due_history_changes;
 pub use integrity::recheck_requests::{is_rechecking, request_recheck};
 pub use integrity::scrub::scrubs_in_full;
 pub use lifecycle::{DueTransition, Expired, ExpiredItem, ExpiryScan};
+pub use raft::next_tick;
 pub use repair::{Costs, DialWorker, RebalancePlan, RemoteWorkers, confirmed_put_cost, goals, preview_costs};
 pub use reporting::local_status::{LocalNodeStatus, SettingsStatus, SharedSettingsStatus};
 pub(crate) use reporting::status_registry::JobStatusRegistry;
@@ -47,7 +48,6 @@ pub use scheduling::runner::{BackgroundTask, BackgroundTasks, StepError};
 pub use scheduling::schedule::{Schedule, SteppedJob};
 #[cfg(any(test, feature = "testing"))]
 pub use scheduling::steps::Steps;
-pub use scheduling::tick::next_tick;
 pub use transfer::{LOST_ORIGINAL, is_lost_original};
 
 use std::sync::Arc;

@@ -23,7 +23,7 @@ use raft_types::{BucketId, BucketName, Command, ObjectKey};
 use tokio::time::sleep;
 
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
-use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Progress, Shared};
+use crate::jobs::{AfterRecovery, JobError, JobId, Pass, Progress, Shared, next_tick};
 use crate::objects::{RewriteError, StoredBody};
 use crate::rows::{self, RemovedObject};
 
@@ -65,7 +65,10 @@ impl<const ENCRYPT: bool> Job for Convert<ENCRYPT> {
     const TRACES_STEPS: bool = false;
 
     async fn wait(&mut self, shared: &Shared) {
-        sleep(self.delay.unwrap_or(shared.times.repair_tick)).await;
+        match self.delay {
+            Some(delay) => sleep(delay).await,
+            None => next_tick(shared.times.repair_tick).await,
+        }
     }
 
     async fn step(&mut self, JobContext { shared, stopped, .. }: &mut JobContext) -> Result<(), JobError> {

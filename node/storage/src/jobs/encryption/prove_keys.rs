@@ -30,13 +30,15 @@ impl Job for ProveKeys {
 
     async fn wait(&mut self, shared: &Shared) {
         let is_burst = self.changed_at.is_some_and(|at| at.elapsed() < BURST);
-        tokio::time::sleep(if is_burst { BURST_INTERVAL } else { INTERVAL }).await;
+        let earliest = Instant::now() + if is_burst { BURST_INTERVAL } else { INTERVAL };
         let mut applied = shared.metadata.applied();
         tokio::select! {
             _ = applied.wait_for(|index| Some(*index) != self.applied) => {}
             // A new session is in use only some time after it was applied.
             () = crate::jobs::next_tick(IDLE_INTERVAL) => {}
         }
+        // Last, so that an idle node does not wake up for it.
+        tokio::time::sleep_until(earliest).await;
     }
 
     async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {

@@ -11,4 +11,3 @@ pub(super) mod schedule;
 #[cfg(any(test, feature = "testing"))]
 pub(super) mod steps;
 pub(super) mod stuck;
-pub(super) mod tick;
