@@ -18,6 +18,7 @@ use raft_time::Age as _;
 use raft_types::address::PhysicalKey;
 use raft_types::ids::BackendId;
 use raft_types::{BackendName, MillisUtc};
+use tokio::sync::Notify;
 
 use super::connections::ConnectionShares;
 use super::extra_requests::ExtraRequests;
@@ -230,6 +231,8 @@ pub struct Backends {
     pub(super) extra_requests: ExtraRequests,
     /// The disks of silent nodes, and when this node learned of the silence.
     pub(super) silent_since: ArcSwap<BTreeMap<BackendId, Instant>>,
+    /// Notified when an attached disk is suspected of being slow.
+    pub(crate) disk_suspicions: Arc<Notify>,
     pace: Arc<Pace>,
     usage: Usage,
     /// Serializes the configuration of circuit breakers, so that none keeps outdated settings.
@@ -392,11 +395,14 @@ impl Backends {
         self.denied_attachment
             .lock()
             .retain(|_, (id, _)| *id != attached.id);
+        attached.condition.report_to(&self.disk_suspicions);
         let attached = Arc::new(attached);
         self.by_id.rcu(|map| {
             let mut map = BTreeMap::clone(map);
             map.insert(attached.id, Arc::clone(&attached));
             map
         });
+        // It may have been suspected before.
+        self.disk_suspicions.notify_one();
     }
 }

@@ -18,6 +18,7 @@ use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared, next_tick};
 use crate::replicas::{AttachedBackend, DiskFault, ListedBackend};
 
+/// Spaces the steps, because every waiting request repeats its suspicion.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// The file has this many pieces of 64 KiB.
@@ -47,7 +48,8 @@ impl Job for CompareDisks {
     const SCOPE: Scope = Scope::EveryNode("disks");
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
-    async fn wait(&mut self, _: &Shared) {
+    async fn wait(&mut self, shared: &Shared) {
+        shared.backends.disk_suspicions.notified().await;
         next_tick(INTERVAL).await;
     }
 

@@ -10,7 +10,7 @@ use raft_time::Age as _;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
 use crate::keys::Rotation;
-use crate::node_report::{LIVE_WITHIN, NodeReport};
+use crate::node_report::{About, LIVE_WITHIN, NodeReport};
 
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The delay after the key service has failed.
@@ -78,7 +78,12 @@ impl Job for RotateMasters {
             self.leads_since.get_or_insert_with(raft_time::monotonic).age() >= LIVE_WITHIN;
         let view = shared.metadata.local();
         let reports = shared.metadata.handle().reports();
-        let mut nodes = vec![shared.own_report().about];
+        // Rotation reads only these fields, and a whole report would measure every disk.
+        let mut nodes = vec![About {
+            master_keys: shared.keys.masters.ids(),
+            primary_key: shared.keys.masters.primary().unwrap_or_default(),
+            ..About::default()
+        }];
         for (session, _) in queries::sessions(&view)?
             .into_iter()
             .filter(|(_, row)| row.seal.is_none())

@@ -23,7 +23,7 @@ use crate::jobs::AfterRecovery;
 use crate::jobs::next_tick;
 use crate::jobs::{JobError, JobId, LocalNodeStatus, Shared};
 
-/// How often a waiting job checks for an operator's run request: one lookup each time.
+/// How often a waiting job checks for an operator's run request while commands are applied: one lookup each time.
 const REQUEST_POLL: Duration = Duration::from_millis(250);
 
 pub type StepError = Box<dyn Error + Send + Sync>;
@@ -317,10 +317,15 @@ async fn run_request(scope: Scope, shared: &Shared) {
     let Scope::Controlled(id) = scope else {
         return pending().await;
     };
+    let mut applied = shared.metadata.applied();
     loop {
-        next_tick(REQUEST_POLL).await;
+        // Before the lookup, so that a request which it misses counts as a change.
+        applied.mark_unchanged();
         if shared.take_run_request(id) {
             return;
         }
+        // If the state has closed, this only polls.
+        let _ = applied.changed().await;
+        next_tick(REQUEST_POLL).await;
     }
 }

@@ -3,11 +3,13 @@
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::poll;
 use parking_lot::Mutex;
 use raft_types::BackendName;
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use crate::replicas::Backends;
@@ -34,6 +36,8 @@ pub(crate) enum DiskFault {
 #[derive(Debug, Default)]
 pub(crate) struct DiskCondition {
     is_suspected: AtomicBool,
+    /// Wakes the `disks` job. Set when the disk is attached.
+    suspicions: OnceLock<Arc<Notify>>,
     /// With the time at which it was last confirmed.
     fault: Mutex<Option<(DiskFault, Instant)>>,
 }
@@ -42,7 +46,15 @@ impl DiskCondition {
     /// Requests a comparison, and returns whether one has found a fault.
     pub(crate) fn suspect(&self) -> bool {
         self.is_suspected.store(true, Ordering::Relaxed);
+        if let Some(suspicions) = self.suspicions.get() {
+            suspicions.notify_one();
+        }
         self.has_fault()
+    }
+
+    /// Notifies `suspicions` of every later suspicion.
+    pub(crate) fn report_to(&self, suspicions: &Arc<Notify>) {
+        self.suspicions.get_or_init(|| Arc::clone(suspicions));
     }
 
     pub(crate) fn take_suspicion(&self) -> bool {
