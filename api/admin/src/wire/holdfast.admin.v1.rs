@@ -8805,7 +8805,7 @@ pub struct RestoreRequest {
     #[prost(uint64, optional, tag = "12")]
     pub preferred_bucket_id: ::core::option::Option<u64>,
 }
-/// Pass it on unchanged.
+/// Pass it on unchanged, except for `is_starting`.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8842,6 +8842,10 @@ pub struct RestorePlan {
     /// The position that a partial restore returns to.
     #[prost(string, tag = "12")]
     pub partial_position: ::prost::alloc::string::String,
+    /// Set it for the AwaitNextSecond before a restore, which then returns the current second at once if the bucket has not
+    /// changed in it.
+    #[prost(bool, tag = "13")]
+    pub is_starting: bool,
 }
 /// Documents in the form of the S3 API; empty if the bucket had none.
 #[derive(serde::Serialize, serde::Deserialize)]

@@ -207,10 +207,14 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
-    async fn next_second(&mut self) -> Result<u64, AdminError> {
+    async fn next_second(&mut self, is_starting: bool) -> Result<u64, AdminError> {
+        let plan = RestorePlan {
+            is_starting,
+            ..self.plan.clone()
+        };
         let time = self
             .node
-            .call(async |client| client.await_next_second(self.plan.clone()).await)
+            .call(async |client| client.await_next_second(plan.clone()).await)
             .await?;
         Ok(time.time_ms)
     }
@@ -235,15 +239,16 @@ impl<'a> Restore<'a> {
             self.bring_bucket_back().await?;
         }
         let began = Instant::now();
-        let start = self.next_second().await?;
+        let start = self.next_second(true).await?;
         let continuation = continuation(&self.plan, self.request.clone(), self.planned_ms.min(start));
         // A process that is killed cannot print it later.
         eprintln!("holdfast: if this is interrupted, continue with: {continuation}");
         let mut tally = preview.for_real_run();
         let result = self.all_pages(&mut tally, preview.changes()).await;
         if self.plan.window_ms > 0 {
-            let estimate = start + (began.elapsed().as_secs() + 1) * 1000;
-            let end = timeout(LAST_CALL, self.next_second())
+            // `start` may be up to a second before `began`.
+            let estimate = start + (began.elapsed().as_secs() + 2) * 1000;
+            let end = timeout(LAST_CALL, self.next_second(false))
                 .await
                 .ok()
                 .and_then(Result::ok);

@@ -70,7 +70,9 @@ async fn advance(context: &ConsoleContext<'_>, mut run: Run) -> Result<Done, Pro
             if run.plan.is_deleted {
                 run.plan = context.call::<calls::RestoreBucket>(run.plan.clone()).await?;
             }
-            let start = context.call::<calls::AwaitNextSecond>(run.plan.clone()).await?;
+            let mut starting = run.plan.clone();
+            starting.is_starting = true;
+            let start = context.call::<calls::AwaitNextSecond>(starting).await?;
             run.start(start.time_ms);
         }
         Stage::ConfirmingBucket => {

@@ -9,8 +9,8 @@ use node_storage::objects::Gateway;
 use node_storage::objects::history::{RestorePage, RestoreScope, RestoreStage, Step};
 use raft::View;
 use raft_machine::{history, queries};
-use raft_types::history::HistoryChange;
-use raft_types::{BucketId, BucketName, Feature, ObjectKey, Outcome};
+use raft_types::history::{HistoryChange, HistoryRecord};
+use raft_types::{BucketId, BucketName, Feature, MillisUtc, ObjectKey, Outcome};
 
 use super::plan::{check_name_is_free, scope, until_position};
 use super::shared::{check_name, execute, gateway_failed, key_note, loggable, parse};
@@ -192,11 +192,12 @@ fn progress(plan: &RestorePlan, page: &RestorePage) -> RestoreProgress {
     progress
 }
 
-/// A whole second that is after every earlier change and not after any later one. It goes by the time in the log,
-/// from which this node's clock may differ.
+/// A whole second that is after every earlier change of the bucket and not after any later one. It goes by the time in
+/// the log, from which this node's clock may differ.
 pub(super) async fn next_second(service: &AdminService, plan: RestorePlan) -> Result<HistoryTime, Error> {
     service.query(|tables| require(tables, Feature::History)).await?;
     let bucket = BucketId(plan.bucket_id);
+    let is_starting = plan.is_starting;
     if !plan.until_position.is_empty() {
         service.query(move |tables| until_position(tables, &plan)).await?;
     }
@@ -204,7 +205,12 @@ pub(super) async fn next_second(service: &AdminService, plan: RestorePlan) -> Re
     for _ in 0..CLOCK_ATTEMPTS {
         // Only a command advances that time. This one does at most what the `history` job is about to do.
         execute(service, bucket, HistoryChange::FollowDefault).await?;
-        let now = service.query(|tables| Ok(queries::clock(tables)?)).await?;
+        let read = move |tables: &View| Ok((queries::clock(tables)?, history::record(tables, bucket)?));
+        let (now, record) = service.query(read).await?;
+        // Not at the end of a restore, which must be later than its start even if it has changed nothing.
+        if is_starting && let Some(time_ms) = unchanged_second(&record, now) {
+            return Ok(HistoryTime { time_ms });
+        }
         let time = HistoryTime {
             time_ms: *second.get_or_insert((now.seconds() + 1) * 1000),
         };
@@ -216,4 +222,43 @@ pub(super) async fn next_second(service: &AdminService, plan: RestorePlan) -> Re
     Err(Error::Unavailable(
         "cluster time is not advancing; `holdfast admin status` shows which clocks are wrong".to_owned(),
     ))
+}
+
+/// The start of the second of `now`, if the history covers it and has no change in it. Such a second has no time mark
+/// yet, so it resolves to the bucket's next change.
+fn unchanged_second(record: &HistoryRecord, now: MillisUtc) -> Option<u64> {
+    let start = now.seconds() * 1000;
+    let is_covered = lookup::earliest(record, now).is_some_and(|earliest| earliest <= start);
+    let is_unchanged = record.newest_mark < Some(MillisUtc(start));
+    (is_covered && is_unchanged).then_some(start)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_covered_second_without_changes_needs_no_wait() {
+        for (window_millis, complete_from, newest_mark, expected) in [
+            (60_000, 1_000, None, Some(5_000)),
+            (60_000, 5_000, Some(4_000), Some(5_000)),
+            (60_000, 1_000, Some(5_000), None),
+            // After a rewind of cluster time.
+            (60_000, 1_000, Some(9_000), None),
+            (60_000, 5_001, None, None),
+            (0, 1_000, None, None),
+        ] {
+            let record = HistoryRecord {
+                window_millis,
+                complete_from: MillisUtc(complete_from),
+                newest_mark: newest_mark.map(MillisUtc),
+                ..HistoryRecord::default()
+            };
+            assert_eq!(
+                unchanged_second(&record, MillisUtc(5_400)),
+                expected,
+                "{record:?}"
+            );
+        }
+    }
 }
