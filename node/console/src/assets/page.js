@@ -87,6 +87,7 @@ export async function refresh(isWanted = () => true) {
   // A fresh copy would not have the next step of a running restore.
   if (document.querySelector("[data-continues]")) return false;
   const number = ++refreshes;
+  const late = setTimeout(() => number === refreshes && warn("This node does not respond."), STALE_MS - REFRESH_MS);
   try {
     const response = await fetch(location.href, { signal: AbortSignal.timeout(TIMEOUT_MS) });
     const copy = new DOMParser().parseFromString(await response.text(), "text/html");
@@ -110,6 +111,8 @@ export async function refresh(isWanted = () => true) {
   } catch (error) {
     if (number === refreshes) warn(error instanceof DOMException ? "This node does not respond." : describe(error));
     return false;
+  } finally {
+    clearTimeout(late);
   }
 }
 
@@ -124,9 +127,7 @@ export async function keepRefreshing() {
   for (;;) {
     await new Promise((resolve) => setTimeout(resolve, REFRESH_MS));
     if (isIdle()) {
-      const late = setTimeout(() => warn("This node does not respond."), STALE_MS - REFRESH_MS);
       if (await refresh(isIdle)) refreshedAt = performance.now();
-      clearTimeout(late);
     } else if (performance.now() - refreshedAt > STALE_MS && !document.hidden && !document.querySelector("dialog[open]")) {
       warn("Updates are paused while you select text or edit a field.");
     }
