@@ -9,8 +9,8 @@ use crate::login::no_host;
 use crate::problem::Problem;
 
 const PRIVATE_CA: &str = "If a client does not trust the certificate, ask your operator for its CA: `ca.crt`, in a \
-    cluster from `holdfast init`. Name the file in `AWS_CA_BUNDLE`, in the profile's `ca_bundle` or in rclone's \
-    `--ca-cert`, or copy it to `~/.mc/certs/CAs`.";
+    cluster from `holdfast init`. Name the file in `AWS_CA_BUNDLE` or in the profile's `ca_bundle`. For rclone, name \
+    it in `RCLONE_CA_CERT` and unset `AWS_CA_BUNDLE`. For mc, copy it to `~/.mc/certs/CAs`.";
 
 /// Where S3 clients connect.
 pub(crate) struct Endpoint {
