@@ -73,11 +73,12 @@ fn summary(setup: &AlertSetup) -> Html {
 
 pub(crate) async fn set(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
     let form = &context.params;
-    let given = |field: &str| form.optional(field).filter(|text| !text.trim().is_empty());
     let request = SetAlertsRequest {
-        url: given("url"),
-        format: given("format"),
-        heartbeat_url: given("heartbeat").or_else(|| form.has("no-heartbeat").then(String::new)),
+        url: form.optional("url"),
+        format: form.optional("format"),
+        heartbeat_url: form
+            .optional("heartbeat")
+            .or_else(|| form.has("no-heartbeat").then(String::new)),
     };
     Ok(tested(
         "Alerts saved",

@@ -5,6 +5,7 @@ use maud::{Html, html};
 use serde_json::json;
 
 use crate::html::{notice, prose};
+use crate::problem::terms;
 use crate::reply::{Reply, reply};
 
 /// The result of an action, which `console.js` shows.
@@ -45,7 +46,7 @@ impl Done {
         if !warnings.is_empty() {
             self.details = Some(html! {
                 @if let Some(details) = &self.details { (details) } @else { h2 { (self.message) } }
-                @for warning in warnings { (notice("warn", "Warning", prose(warning))) }
+                @for warning in warnings { (notice("warn", "Warning", prose(&terms::translate(warning)))) }
             });
         }
         self

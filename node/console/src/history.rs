@@ -110,7 +110,7 @@ pub(crate) async fn create_snapshot(context: &ConsoleContext<'_>) -> Result<Done
     context
         .call::<calls::CreateSnapshot>(request)
         .await
-        .map_err(name_fields)?;
+        .map_err(|problem| name_fields(problem).at("name"))?;
     Ok(Done::message("Snapshot created."))
 }
 

@@ -231,7 +231,12 @@ pub(crate) fn hidden(name: &str, value: &str) -> Html {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
-/// Like [`input`], for a `kind` such as `number` or `password`.
+/// Like [`input`], for a whole number. It is a text field, because a browser's number field refuses `1,000`.
+pub(crate) fn integer_input(label: &str, name: &str, value: &str, hint: &str) -> Html {
+    html! { label { (label) input name=(name) value=(value) inputmode="numeric" autocomplete="off"; small { (hint) } } }
+}
+
+/// Like [`input`], for a `kind` such as `date` or `password`.
 pub(crate) fn typed_input(kind: &str, label: &str, name: &str, value: &str, hint: &str) -> Html {
     html! { label { (label) input type=(kind) name=(name) value=(value) autocomplete="off"; small { (hint) } } }
 }

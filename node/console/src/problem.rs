@@ -1,5 +1,6 @@
 //! The console's error type.
 
+pub(crate) mod terms;
 pub(crate) mod wording;
 
 use api_s3::documents::Denial;
@@ -23,7 +24,11 @@ pub(crate) struct Problem {
 
 impl Problem {
     pub(crate) fn new(status: StatusCode, message: impl ToString) -> Self {
-        let mut message = message.to_string();
+        let message = message.to_string();
+        let mut message = match terms::refused_field(&message) {
+            Some((name, reason)) => naming_field(name, &reason),
+            None => terms::translate(&message),
+        };
         if let Some(first) = message.get_mut(..1) {
             first.make_ascii_uppercase();
         }
@@ -40,7 +45,7 @@ impl Problem {
 
     /// A refusal of the form field `name`. `forms.js` marks that field, and shows its label instead of its name.
     pub(crate) fn field(name: &str, message: impl ToString) -> Self {
-        Self::invalid(format!("Invalid {name}: {}", message.to_string()))
+        Self::invalid(naming_field(name, &message.to_string()))
     }
 
     /// Blames the form field `name`, unless a field is named already or no other value could help.
@@ -79,6 +84,10 @@ impl Problem {
     pub(crate) fn internal(message: impl ToString) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     }
+}
+
+fn naming_field(name: &str, reason: &str) -> String {
+    format!("Invalid {name}: {reason}")
 }
 
 impl From<Status> for Problem {

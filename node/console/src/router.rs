@@ -9,7 +9,7 @@ use crate::login::Destination;
 use crate::objects::{archive, share};
 use crate::params::Params;
 use crate::problem::Problem;
-use crate::reply::{Reply, redirect, reply};
+use crate::reply::{Reply, redirect, reply, with_translated_error};
 use crate::{actions, login, objects, pages};
 
 /// Sent with every response that does not set its own value.
@@ -132,7 +132,8 @@ impl Console {
             ));
         }
         match page {
-            "data" => objects::forward(&context, request).await,
+            "data" if is_read => objects::forward(&context, request).await,
+            "data" => with_translated_error(objects::forward(&context, request).await?).await,
             "zip" if is_read => archive::download(&context).await,
             _ if is_read => Ok(Box::pin(pages::render(&context, page)).await),
             "logout" if method == Method::POST => context.log_out().await,

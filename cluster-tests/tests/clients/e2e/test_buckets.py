@@ -184,7 +184,7 @@ def test_versioning_and_lock(ui, s3, bucket):
     ui.act("Enable versioning", "Versioning enabled.")
     dialog = open_dialog(ui, "Enable Object Lock")
     dialog.get_by_label("Governance").check()
-    dialog.get_by_role("spinbutton", name="Period").fill("2")
+    dialog.get_by_role("textbox", name="Period").fill("2")
     dialog.get_by_label("I understand").check()
     submit(ui, "Enable Object Lock", "Object Lock saved")
     lock = s3.get_object_lock_configuration(Bucket=bucket)["ObjectLockConfiguration"]

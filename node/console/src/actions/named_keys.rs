@@ -16,7 +16,16 @@ pub(super) async fn create(context: &ConsoleContext<'_>) -> Result<Done, Problem
         name: context.params.text("name"),
         transit_key: context.params.optional("transit_key"),
     };
-    let key = context.call::<calls::CreateNamedKey>(request).await?;
+    let created = context.call::<calls::CreateNamedKey>(request).await;
+    // With a transit key, either field can be wrong.
+    let has_transit_key = context.params.optional("transit_key").is_some();
+    let key = created.map_err(|problem| {
+        if has_transit_key {
+            problem
+        } else {
+            problem.at("name")
+        }
+    })?;
     Ok(Done::message("Key created.").then(url("named-key", &[("name", &key.name)])))
 }
 
@@ -28,7 +37,15 @@ pub(super) async fn grant(context: &ConsoleContext<'_>) -> Result<Done, Problem>
         bucket: form.optional("bucket"),
         revoke: form.has("revoke"),
     };
-    context.call::<calls::GrantNamedKey>(request).await?;
+    let field = if request.user.is_some() { "user" } else { "bucket" };
+    let granted = context.call::<calls::GrantNamedKey>(request).await;
+    granted.map_err(|problem| {
+        if form.has("revoke") {
+            problem
+        } else {
+            problem.at(field)
+        }
+    })?;
     Ok(Done::message("Grants changed."))
 }
 

@@ -50,7 +50,7 @@ function markField(field, place, reason) {
   const marker = Object.assign(document.createElement("span"), { hidden: true });
   marker.dataset.errorPlace = "";
   place.replaceWith(marker);
-  (label?.closest(".pair") ?? label)?.after(place);
+  (label?.closest(".pair, .row, fieldset:not(.fields)") ?? label)?.after(place);
   for (let fold = field.closest("details"); fold; fold = fold.parentElement?.closest("details") ?? null) fold.open = true;
   field.ariaInvalid = "true";
   field.ariaDescribedByElements = [place];

@@ -3,7 +3,7 @@
 use api_s3::documents::RuleEdit;
 use maud::Html;
 
-use crate::html::typed_input;
+use crate::html::integer_input;
 use crate::params::Params;
 use crate::problem::Problem;
 
@@ -12,7 +12,7 @@ const MAX_TEXT: usize = 1024;
 
 pub(super) fn number_input(label: &str, name: &str, value: Option<u32>, hint: &str) -> Html {
     let value = value.map(|value| value.to_string()).unwrap_or_default();
-    typed_input("number", label, name, &value, hint)
+    integer_input(label, name, &value, hint)
 }
 
 /// S3 clients read these numbers as signed 32-bit integers.

@@ -11,7 +11,6 @@ pub(super) fn for_flags(message: &str) -> String {
             "out --remove-new",
             "out “Also delete objects that did not exist then”",
         ),
-        ("--expires", "“Keep for”"),
         (
             "undelete with --bucket-only",
             "restore with “Only the empty bucket”",

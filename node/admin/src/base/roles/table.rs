@@ -43,7 +43,8 @@ macro_rules! calls {
 }
 
 impl AdminCall {
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    /// The call with the name of a gRPC method.
+    pub fn named(name: &str) -> Option<Self> {
         Self::ALL
             .iter()
             .copied()
