@@ -481,6 +481,38 @@ async fn next_second(admin: &Administrator, bucket_id: u64) {
     admin.await_next_second(plan).await.unwrap();
 }
 
+async fn starting_second(admin: &Administrator, bucket_id: u64) -> u64 {
+    let plan = request(json!({"bucket_id": bucket_id, "is_starting": true}));
+    admin.await_next_second(plan).await.unwrap().into_inner().time_ms
+}
+
+#[tokio::test]
+async fn restore_waits_only_for_a_second_with_changes() {
+    let (world, admin) = with_objects(&["a"]).await;
+    set_window(&admin, 3_600_000).await;
+    let id = changes(&admin, json!({})).await.bucket_id;
+    world.put("earlier", &bytes(1, 10)).await.unwrap();
+    let waited = starting_second(&admin, id).await;
+
+    // A call that waits never returns the previous call's second. A slow machine can cross into the next one anyway.
+    let mut seconds = vec![waited];
+    for _ in 0..4 {
+        seconds.push(starting_second(&admin, id).await);
+    }
+    assert!(seconds.windows(2).any(|pair| pair[0] == pair[1]), "{seconds:?}");
+
+    world.put("later", &bytes(1, 10)).await.unwrap();
+    for at in [waited, seconds[4]] {
+        let undo = plan(&admin, json!({"at_ms": at, "remove_new": true}))
+            .await
+            .unwrap();
+        let preview = request(json!({"plan": undo, "dry_run": true}));
+        let changes = admin.restore_objects(preview).await.unwrap().into_inner();
+        assert_eq!((changes.removed, changes.unchanged), (1, 2));
+    }
+    world.shutdown().await;
+}
+
 #[tokio::test]
 async fn listed_times_undo_a_deletion_and_its_restore() {
     let (world, admin) = with_objects(&["f/a", "f/b", "f/c"]).await;

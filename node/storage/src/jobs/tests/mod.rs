@@ -21,3 +21,4 @@ mod sessions;
 mod space;
 mod sweeping;
 mod transferring;
+mod waking;
