@@ -118,6 +118,14 @@ impl Params {
         BucketName::new(self.get("bucket")).map_err(Problem::invalid)
     }
 
+    /// A bucket name that a person has typed. The error gives the rule that it breaks.
+    pub(crate) fn typed_bucket(&self, name: &str) -> Result<BucketName, Problem> {
+        let typed = self.required(name)?;
+        raft_types::BucketName::new(typed)
+            .map_err(|error| Problem::field(name, format!("{}.", error.rule)))?;
+        BucketName::new(typed).map_err(|error| Problem::field(name, error))
+    }
+
     /// Also accepts the alias of a bucket's past, which the gateway keeps read-only.
     pub(crate) fn bucket_or_alias(&self) -> Result<BucketName, Problem> {
         BucketName::or_alias(self.get("bucket")).map_err(Problem::invalid)

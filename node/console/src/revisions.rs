@@ -17,7 +17,7 @@ const EXEMPT: &[&str] = &[
     // It removes whatever is public now.
     "bucket-private",
     // They start work, or act on objects.
-    "run-job rotate-key rotate-bucket-key rotate-named-key restore-step empty-bucket",
+    "run-job rotate-key rotate-bucket-key rotate-named-key restore-step empty-bucket abort-upload",
     "copy copy-selected move move-selected delete delete-folder delete-selected undelete restore",
 ];
 

@@ -275,19 +275,20 @@ impl Store {
         Ok((info, self.gateway().object_details(&handle)))
     }
 
-    pub(crate) async fn acl(&self, object: &ObjectRef) -> Result<ObjectDescription, Error> {
-        let mut call = self.observe(
-            Operation::GetObjectAcl,
-            Method::GET,
-            &object.bucket,
-            Some(&object.key),
-        );
+    /// Reads the attribute that `operation` and `permission` stand for.
+    pub(crate) async fn describe(
+        &self,
+        object: &ObjectRef,
+        operation: Operation,
+        permission: Permission,
+    ) -> Result<ObjectDescription, Error> {
+        let mut call = self.observe(operation, Method::GET, &object.bucket, Some(&object.key));
         let view = self.view_for(&mut call).await?;
         let resource = Resource {
             bucket: object.bucket.clone(),
             key: Some(object.key.clone()),
             version: object.version.clone(),
-            permission: Permission::GetObjectAcl.of_version(object.version.is_some()),
+            permission: permission.of_version(object.version.is_some()),
         };
         call.finish(
             Box::pin(

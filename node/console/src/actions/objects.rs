@@ -10,8 +10,9 @@ use crate::done::Done;
 use crate::html::url;
 use crate::objects::copying::Mode;
 use crate::objects::selection::Selection;
-use crate::objects::{attributes, copying, deleting, folder_of, share};
+use crate::objects::{attributes, copying, deleting, folder_of, share, uploads};
 use crate::problem::{Problem, wording};
+use crate::store::ObjectRef;
 
 /// Whether an upload would replace an object; `None` if the user may neither read nor list it.
 async fn exists(context: &ConsoleContext<'_>) -> Result<Option<bool>, Problem> {
@@ -37,7 +38,11 @@ async fn exists(context: &ConsoleContext<'_>) -> Result<Option<bool>, Problem> {
 }
 
 pub(super) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Done, Problem> {
-    let bucket = context.params.bucket()?;
+    let bucket = if action == "create-bucket" {
+        context.params.typed_bucket("bucket")?
+    } else {
+        context.params.bucket()?
+    };
     // Uploads ask this before each file, and are charged themselves.
     if action == "exists" {
         return Ok(Done::message(match exists(context).await? {
@@ -75,12 +80,22 @@ async fn perform(context: &ConsoleContext<'_>, action: &str, bucket: &BucketName
         "delete" => {
             deleting::object(context, form.object()?, WriteConditions::default()).await?;
             let done = Done::message("Deleted.");
-            if form.has("leave") {
-                done.then(browse(folder_of(form.get("key"))))
-            } else {
+            let current = ObjectRef {
+                version: None,
+                ..form.object()?
+            };
+            if !form.has("leave") {
                 done
+            } else if form.has("version") && context.store.head(&current).await.is_ok() {
+                done.then(url(
+                    "object",
+                    &[("bucket", bucket.as_str()), ("key", form.get("key"))],
+                ))
+            } else {
+                done.then(browse(folder_of(form.get("key"))))
             }
         }
+        "abort-upload" => uploads::abort(context).await?,
         "restore" => {
             copying::restore(context).await?;
             Done::message("This version is current again.").then(url(

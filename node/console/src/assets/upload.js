@@ -21,6 +21,35 @@ function element(xml, name) {
   return new DOMParser().parseFromString(xml, "text/xml").querySelector(name)?.textContent ?? "";
 }
 
+/** @param {number} status 0 if no response has arrived. */
+function isTransient(status) {
+  return status === 0 || status === 429 || (status >= 500 && status !== 507);
+}
+
+/** @param {number} attempt */
+function backOff(attempt) {
+  return new Promise((resolve) => setTimeout(resolve, 1000 * attempt));
+}
+
+/**
+ * Asks whether an object exists, and repeats that after a network or server error.
+ * @param {URLSearchParams} query
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<string>} `exists`, `unknown` or empty.
+ */
+async function stateOf(query, signal) {
+  for (let attempt = 1; ; attempt++) {
+    signal?.throwIfAborted();
+    try {
+      return (await post(`exists?${query}`)).message;
+    } catch (error) {
+      const status = error instanceof Error ? Number(error.cause ?? 0) : 0;
+      if (!isTransient(status) || attempt === ATTEMPTS) throw error;
+    }
+    await backOff(attempt);
+  }
+}
+
 /**
  * Sends one S3 request, and repeats it after a network or server error.
  * @param {string} method
@@ -48,9 +77,8 @@ async function send(method, url, body, signal, onProgress) {
     const message = isXml ? element(request.responseText, "Error > Message") : request.responseText;
     if (request.status >= 200 && request.status < 300 && !message) return request;
     if (/^access denied\.?$/i.test(message)) throw new Error(DENIED);
-    const isTransient = request.status === 0 || request.status === 429 || (request.status >= 500 && request.status !== 507);
-    if (!isTransient || attempt === ATTEMPTS) throw new Error(message || "The connection was lost.");
-    if (!signal?.aborted) await new Promise((resolve) => setTimeout(resolve, 1000 * attempt));
+    if (!isTransient(request.status) || attempt === ATTEMPTS) throw new Error(message || "The connection was lost.");
+    if (!signal?.aborted) await backOff(attempt);
   }
 }
 
@@ -109,7 +137,7 @@ export async function upload(folder, items) {
     for (const [index, { file, path }] of items.entries()) {
       label.textContent = `${index + 1} of ${items.length}: ${path}`;
       const query = new URLSearchParams({ bucket: place.get("bucket") ?? "", key: (place.get("prefix") ?? "") + path });
-      const state = replaces ? "" : (await post(`exists?${query}`)).message;
+      const state = replaces ? "" : await stateOf(query, controller.signal);
       const exists = state !== "";
       const finding = state === "unknown" ? "may exist already; you may not check that" : "exists already";
       const consequence = `“${path}” ${finding}. Replace it and any others that exist? Without versioning, their content is lost. Cancel skips them.`;
@@ -137,14 +165,14 @@ export async function upload(folder, items) {
  * @param {string} typed
  */
 export async function createFolder(parent, typed) {
-  const name = typed.trim().replace(/\/$/, "");
+  const name = typed.trim().replace(/^\/|\/$/g, "");
   if (name.split("/").some((segment) => ["", ".", ".."].includes(segment))) {
     throw new Error("Invalid new_folder: enter a name such as reports or reports/2030.");
   }
   const bucket = parent.get("bucket") ?? "";
   const key = `${parent.get("prefix") ?? ""}${name}/`;
   const query = new URLSearchParams({ bucket, key });
-  const state = (await post(`exists?${query}`)).message;
+  const state = await stateOf(query);
   if (state) throw new Error(state === "exists" ? "This folder exists already. Choose another name." : "You may not open a folder of this name.");
   await send("PUT", `data?${query}`, new Blob(), null);
   return { message: "Folder created.", details: null, location: `browse?${new URLSearchParams({ bucket, prefix: key })}` };

@@ -53,10 +53,11 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
 }
 
 pub(super) async fn run(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
-    if context.params.get("confirm").trim() != bucket.as_str() {
-        return Err(Problem::invalid(format!(
-            "Type “{bucket}” to confirm. Nothing was deleted."
-        )));
+    if context.params.get("confirm") != bucket.as_str() {
+        return Err(Problem::field(
+            "confirm",
+            format!("enter “{bucket}”. Nothing was deleted."),
+        ));
     }
     let store = &context.store;
     let settings = store.settings(bucket, Permission::GetBucketVersioning).await?;

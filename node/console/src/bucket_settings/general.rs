@@ -3,7 +3,7 @@
 use api_s3::documents::{
     MAX_BUCKET_TAGS, Permission, lock_document, mode_name, parse_lock, parse_tags, tags_document,
 };
-use api_s3::port::{BucketChange, BucketName, BucketSettings, Operation, Resource, Versioning};
+use api_s3::port::{BucketChange, BucketName, BucketSettings, Error, Operation, Resource, Versioning};
 use maud::{Html, html};
 use raft_types::Record;
 use raft_types::records::{BucketLock, DefaultRetention, RetentionMode};
@@ -45,9 +45,12 @@ pub(crate) fn create_dialog() -> Html {
 }
 
 pub(super) async fn create(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
-    raft_types::BucketName::new(bucket.as_str()).map_err(Problem::invalid)?;
     let lock = context.params.has("lock").then(BucketLock::default);
-    context.store.create_bucket(bucket, lock).await?;
+    let created = context.store.create_bucket(bucket, lock).await;
+    created.map_err(|error| match error {
+        Error::TooManyBuckets | Error::ReadOnly => Problem::from(error),
+        _ => Problem::from(error).at("bucket"),
+    })?;
     if lock.is_none() && context.params.has("versioning") {
         let enabled = Box::pin(context.store.set_versioning(bucket, Versioning::Enabled)).await;
         if let Err(problem) = enabled.map_err(Problem::from) {

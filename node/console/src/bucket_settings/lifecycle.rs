@@ -5,7 +5,9 @@ use api_s3::port::{BucketName, BucketSettings};
 use maud::{Html, html};
 
 use super::document::LIFECYCLE;
-use super::fields::{add_or_replace, amount, is_plain, number, number_input, plain, position};
+use super::fields::{
+    add_or_replace, amount, is_plain, number, number_input, plain, position, prefix, prefix_input,
+};
 use super::transitions::{CURRENT, NONCURRENT};
 use super::{BucketView, Editor, not_set};
 use crate::context::ConsoleContext;
@@ -102,7 +104,7 @@ fn fields(rule: &LifecycleFields) -> Html {
     html! {
         div.row {
             (input("Rule name", "id", &rule.id, "Unique in this bucket."))
-            (input("Prefix", "prefix", &rule.prefix, "Empty means the whole bucket."))
+            (prefix_input(&rule.prefix, "Empty means the whole bucket."))
         }
         div.row {
             (number_input("Expire objects after", "days", rule.days, "Days since they were written."))
@@ -136,7 +138,7 @@ pub(super) fn drafted(stored: &str, form: &Params) -> Result<String, Problem> {
     let rule = LifecycleFields {
         id: plain("id", form.get("id"))?,
         is_enabled: form.has("enabled"),
-        prefix: plain("prefix", form.get("prefix"))?,
+        prefix: prefix(form)?,
         days: number(form, "days")?,
         date: form.optional("date"),
         removes_markers: form.has("markers"),
@@ -147,8 +149,18 @@ pub(super) fn drafted(stored: &str, form: &Params) -> Result<String, Problem> {
         noncurrent_transitions: NONCURRENT.read(form)?,
     };
     if rule.kept_versions.is_some() && rule.noncurrent_days.is_none() {
-        return Err(Problem::invalid(
-            "Invalid age: enter after how many days the other old versions are deleted.",
+        return Err(Problem::field(
+            "age",
+            "enter after how many days the other old versions are deleted.",
+        ));
+    }
+    if rule.days.is_some() && rule.date.is_some() {
+        return Err(Problem::field("date", "enter either days or a date."));
+    }
+    if rule.removes_markers && (rule.days.is_some() || rule.date.is_some()) {
+        return Err(Problem::field(
+            "markers",
+            "a rule that expires objects cannot have this option. Add another rule for it.",
         ));
     }
     Lifecycle::edited(stored, &add_or_replace(form, rule)?).map_err(Problem::invalid)

@@ -9,7 +9,7 @@ use node_identity::grants::people;
 use serde_json::Value;
 
 use super::document::{BLOCK, POLICY};
-use super::fields::position;
+use super::fields::{position, prefix};
 use super::statements::{Grant, READ, READ_WRITE, Statements, is_public};
 use super::{BucketView, Editor, not_set};
 use crate::context::ConsoleContext;
@@ -194,9 +194,10 @@ fn without_relative_position(problem: Problem) -> Problem {
 }
 
 pub(super) async fn publish(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
+    let prefix = prefix(&context.params)?;
     let grant = Grant {
         user: None,
-        prefix: context.params.get("prefix"),
+        prefix: &prefix,
         actions: READ,
         allows_listing: context.params.has("list"),
     };
@@ -206,14 +207,15 @@ pub(super) async fn publish(context: &ConsoleContext<'_>, bucket: &BucketName) -
 
 pub(super) async fn share(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
     let params = &context.params;
-    let user = params.get("user").trim();
+    let user = params.get("user");
     if user.is_empty() {
-        return Err(Problem::invalid("Invalid user: enter the name of a user."));
+        return Err(Problem::field("user", "enter the name of a user."));
     }
     let user = people::resolve(&context.tables(), &*context.policy, user)?;
+    let prefix = prefix(params)?;
     let grant = Grant {
         user: Some(&user),
-        prefix: params.get("prefix"),
+        prefix: &prefix,
         actions: if params.get("level") == "write" {
             READ_WRITE
         } else {

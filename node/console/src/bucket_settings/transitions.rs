@@ -74,9 +74,11 @@ impl TransitionFields {
             match (days, form.optional(&self.name("class", index))) {
                 (Some(days), Some(class)) => transitions.push((days, plain("class", &class)?)),
                 (None, None) => {}
-                _ => {
-                    return Err(Problem::invalid(
-                        "Invalid transition: enter both the days and the class, or neither.",
+                (days, _) => {
+                    let missing = self.name(if days.is_some() { "class" } else { "days" }, index);
+                    return Err(Problem::field(
+                        &missing,
+                        "enter both the days and the class, or neither.",
                     ));
                 }
             }

@@ -3,9 +3,10 @@
 use api_admin::proto::BucketWebsite;
 use api_s3::documents::Permission;
 use api_s3::documents::website::Website;
-use api_s3::port::{BucketName, BucketSettings, Error};
+use api_s3::port::{BucketName, BucketSettings, Error, ObjectKey};
 use maud::{Html, html};
 use node_admin::handlers::websites::describe;
+use node_cluster::warnings;
 use node_storage::objects::{may_have_lost_website, website_revision};
 use raft_machine::queries;
 use raft_types::records::DocumentKind;
@@ -14,10 +15,14 @@ use super::{BucketView, not_set};
 use crate::context::ConsoleContext;
 use crate::done::Done;
 use crate::html::{card_with, checkbox, destructive, dialog, input, name, notice, prose};
+use crate::objects::refuse_dot_segments;
 use crate::problem::Problem;
 use crate::store::buckets::WebsiteForm;
 
 const UNPUBLISH: &str = "The website's configuration and its policy statement are deleted. Other public statements and ACLs stay.";
+
+const NO_ADDRESS: &str = "It has no address until an operator sets up the website listener.";
+const NOT_PUBLIC: &str = "Visitors get 403, except for objects with a public ACL, because the bucket is not public. Publish it again and let anyone read it, or allow public read of a folder under Policy.";
 
 struct Loaded {
     site: BucketWebsite,
@@ -28,12 +33,16 @@ struct Loaded {
     seen: String,
 }
 
-fn load(view: &BucketView<'_>, settings: &BucketSettings) -> Result<Loaded, Problem> {
-    let tables = view.context.tables();
-    let bucket = raft_types::BucketName::new(view.bucket.as_str()).map_err(Problem::internal)?;
+fn load(
+    context: &ConsoleContext<'_>,
+    bucket: &BucketName,
+    settings: &BucketSettings,
+) -> Result<Loaded, Problem> {
+    let tables = context.tables();
+    let bucket = raft_types::BucketName::new(bucket.as_str()).map_err(Problem::internal)?;
     let found = queries::bucket_by_name(&tables, &bucket)?;
     let (id, _) = found.ok_or(Error::NoSuchBucket)?;
-    let (site, warnings) = describe(&tables, view.context.console.services.config()?, id)?;
+    let (site, warnings) = describe(&tables, context.console.services.config()?, id)?;
     let document = queries::document(&tables, id, DocumentKind::Website)?;
     let text = document.map(|document| document.text).unwrap_or_default();
     let was_site = !site.is_configured && may_have_lost_website(&tables, id, &settings.documents)?;
@@ -53,7 +62,7 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
         website,
         was_site,
         seen,
-    } = match load(view, settings) {
+    } = match load(view.context, view.bucket, settings) {
         Ok(loaded) => loaded,
         Err(problem) => return card_with("Website", html! {}, html! { p { (problem.message) } }),
     };
@@ -75,7 +84,8 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
     let content = html! {
         @if !site.is_configured { (not_set("The bucket is not served as a website.")) }
         @else if let Some(url) = &site.url { p { a href=(url) { (name(url)) } } }
-        @else if site.hosts.is_empty() && warnings.is_empty() { p.hint { "It has no address until an operator sets up the website listener." } }
+        @else if site.hosts.is_empty() && warnings.is_empty() { p.hint { (NO_ADDRESS) } }
+        @if site.is_configured && !site.has_public_grant { (notice("warn", "Not public", NOT_PUBLIC)) }
         @for warning in &warnings { (notice("warn", "Pages may not be served", prose(warning))) }
         @for host in &site.hosts { p { "Host name: " (name(host)) } }
     };
@@ -83,14 +93,64 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
 }
 
 pub(super) async fn publish(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
+    let index = context.params.typed_prefix("index");
+    if index.contains('/') {
+        return Err(Problem::field(
+            "index",
+            "enter a file name without a folder, such as index.html.",
+        ));
+    }
+    let error = context.params.typed_prefix("error");
+    refuse_dot_segments("error", error)?;
     let form = WebsiteForm {
-        index: context.params.get("index"),
-        error: context.params.get("error"),
+        index,
+        error,
         make_public: context.params.has("public"),
     };
     let seen = context.params.seen().0;
     context.store.publish(bucket, Some(form), seen).await?;
-    Ok(Done::message("Website published."))
+    let obstacles = match Box::pin(obstacles(context, bucket)).await {
+        Ok(obstacles) => obstacles,
+        Err(problem) => vec![format!("Checking the website failed. {}", problem.message)],
+    };
+    let message = if obstacles.is_empty() {
+        "Website published."
+    } else {
+        "Website saved, but visitors may not see it."
+    };
+    warnings::add(obstacles);
+    Ok(Done::message(message))
+}
+
+/// What keeps a visitor from the start page.
+async fn obstacles(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Vec<String>, Problem> {
+    let settings = context
+        .store
+        .settings(bucket, Permission::PutBucketWebsite)
+        .await?;
+    let loaded = load(context, bucket, &settings)?;
+    let mut obstacles = loaded.warnings;
+    if loaded.site.url.is_none() && loaded.site.hosts.is_empty() && obstacles.is_empty() {
+        obstacles.push(NO_ADDRESS.to_owned());
+    }
+    let index = loaded.website.index().unwrap_or_default();
+    let key = ObjectKey::new(index).map_err(Problem::invalid)?;
+    match context.store.visit(bucket, key).await {
+        Ok(()) => {}
+        Err(Error::NoSuchKey { .. }) => {
+            obstacles.push(format!(
+                "Visitors find no {index:?} at the top of the bucket. Upload it."
+            ));
+        }
+        Err(Error::AccessDenied) if !loaded.site.has_public_grant => obstacles.push(NOT_PUBLIC.to_owned()),
+        Err(Error::AccessDenied) => {
+            obstacles.push(format!(
+                "Visitors get 403 for {index:?}. Check the bucket's policy."
+            ));
+        }
+        Err(error) => return Err(error.into()),
+    }
+    Ok(obstacles)
 }
 
 pub(super) async fn unpublish(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {

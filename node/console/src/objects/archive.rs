@@ -1,4 +1,7 @@
-//! Downloads a folder or a selection as a ZIP file, streamed without compression.
+//! Downloads a folder or a selection as a streamed ZIP file.
+//!
+//! The checksum of an entry is known only at its end, so it follows the content. Streaming readers such as Java's accept
+//! that only with Deflate, which marks its own end.
 
 use std::collections::HashSet;
 use std::io::{self, Write};
@@ -26,6 +29,9 @@ use crate::store::{ObjectRef, Store};
 
 /// The entry that names the objects that could not be read.
 const OMISSIONS: &str = "NOT-INCLUDED.txt";
+
+/// From this size, an entry needs ZIP64, because the fastest level of Deflate can add an eighth.
+const LARGE_ENTRY: u64 = 7 << 29;
 
 type Sender = mpsc::Sender<Result<Bytes, Error>>;
 
@@ -84,6 +90,9 @@ impl Archive {
             let bytes = std::mem::take(&mut *pending.0.lock());
             sender.send(Ok(bytes.into())).await
         };
+        let deflated = SimpleFileOptions::default()
+            .compression_method(CompressionMethod::Deflated)
+            .compression_level(Some(1));
         let mut omissions = Vec::new();
         for key in &self.keys {
             let object = ObjectRef {
@@ -104,30 +113,32 @@ impl Archive {
                     continue;
                 }
             };
+            let relative = &key.as_str()[self.skipped..];
+            let modified = zip_time(download.info.last_modified).unwrap_or_default();
             if download.info.size == 0 && key.as_str().ends_with('/') {
                 // A folder marker is not a file. Reading to its end logs the request as complete.
                 download.piece().await?;
+                // The marker of the downloaded folder itself has no relative path.
+                if let Some(folder) = relative.strip_suffix('/') {
+                    let path = format!("{}/", safe_path(folder));
+                    if paths.insert(path.clone()) {
+                        zip.add_directory(path, SimpleFileOptions::default().last_modified_time(modified))?;
+                        flush().await?;
+                    }
+                }
                 continue;
             }
-            let path = unique(&mut paths, safe_path(&key.as_str()[self.skipped..]));
-            let length = download.info.size;
-            let options = SimpleFileOptions::default()
-                .compression_method(CompressionMethod::Stored)
-                .large_file(length >= u32::MAX.into());
-            zip.start_file(
-                path,
-                options.last_modified_time(zip_time(download.info.last_modified).unwrap_or_default()),
-            )?;
+            let path = unique(&mut paths, safe_path(relative));
+            let options = deflated.large_file(download.info.size >= LARGE_ENTRY);
+            zip.start_file(path, options.last_modified_time(modified))?;
             while let Some(piece) = download.piece().await? {
-                zip.write_all(&piece)?;
+                let compress = move || zip.write_all(&piece).map(|()| zip);
+                zip = raft_time::spawn_blocking(compress).await??;
                 flush().await?;
             }
         }
         if !omissions.is_empty() {
-            zip.start_file(
-                unique(&mut paths, OMISSIONS.to_owned()),
-                SimpleFileOptions::default().compression_method(CompressionMethod::Stored),
-            )?;
+            zip.start_file(unique(&mut paths, OMISSIONS.to_owned()), deflated)?;
             for line in omissions {
                 zip.write_all(line.as_bytes())?;
                 flush().await?;

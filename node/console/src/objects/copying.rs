@@ -2,17 +2,20 @@
 
 use std::time::Duration;
 
+use api_s3::documents::Permission;
 use api_s3::port::{
     BucketName, CopyObject, CopySource, ETag, ETagMatch, Error, ObjectDetails, ObjectInfo, ObjectKey,
-    ReadConditions, WriteConditions,
+    Operation, ReadConditions, WriteConditions,
 };
+use bytes::{Buf, Bytes};
 use http::StatusCode;
+use raft_machine::queries;
 use raft_time::{Clock, SystemClock};
 use raft_types::records::{AclGrant, Action};
 use tokio::time::Instant;
 
 use super::selection::Selection;
-use super::{deleting, file_name, folder_of};
+use super::{deleting, file_name, folder_of, refuse_dot_segments};
 use crate::context::ConsoleContext;
 use crate::done::Done;
 use crate::html::{count, url};
@@ -61,7 +64,7 @@ pub(crate) async fn transfer(
         mode,
         selection,
         from: form.get(if is_single { "key" } else { "prefix" }),
-        to_bucket: BucketName::new(form.get("to_bucket").trim()).map_err(Problem::invalid)?,
+        to_bucket: form.typed_bucket("to_bucket")?,
         to: destination(form)?,
     };
     if mode == Mode::Move && !context.can(Action::Delete, &form.bucket()?, transfer.from) {
@@ -161,7 +164,7 @@ impl Transfer<'_> {
             // Otherwise two opposite moves could each take the other's object for its copy, and delete both.
             let may_be_own = mode != Mode::Move || context.params.has("continued");
             let is_present =
-                is_copied || is_marker || (may_be_own && request.matches(context, &target).await);
+                is_copied || is_marker || (may_be_own && Box::pin(request.matches(context, &target)).await?);
             if !is_present {
                 return Err(exists_already(&target));
             }
@@ -186,11 +189,7 @@ fn destination(form: &Params) -> Result<String, Problem> {
     } else {
         rest
     };
-    if rest.split('/').any(|segment| matches!(segment, "." | "..")) {
-        return Err(Problem::invalid(
-            "Invalid to: enter the path from the top of the bucket, such as reports/2030/, without . or .. in it.",
-        ));
-    }
+    refuse_dot_segments("to", rest)?;
     let to = format!("{kept}{}", rest.trim_end());
     Ok(match form.optional("key") {
         Some(key) if to.is_empty() || to.ends_with('/') => format!("{to}{}", file_name(&key)),
@@ -209,7 +208,7 @@ async fn copy(
 ) -> Result<ETag, Problem> {
     let target = ObjectRef {
         bucket: bucket.clone(),
-        key: ObjectKey::new(key).map_err(Problem::invalid)?,
+        key: ObjectKey::new(key).map_err(|error| Problem::field("to", error))?,
         version: None,
     };
     let (info, details) = context.store.head(source).await?;
@@ -253,6 +252,9 @@ impl<'a> CopyRequest<'a> {
                 StatusCode::CONFLICT,
                 "The object has a retention or a legal hold, which a move would leave behind. Copy it instead.",
             ));
+        }
+        if mode == Mode::Move {
+            Box::pin(require_readable_lock(context, source)).await?;
         }
         let grants = if mode == Mode::Move && !attributes.grants.is_empty() {
             effective_grants(context, source).await?
@@ -299,21 +301,95 @@ impl<'a> CopyRequest<'a> {
     }
 
     /// Whether the target is what this copy would have made it.
-    async fn matches(&self, context: &ConsoleContext<'_>, target: &ObjectRef) -> bool {
-        context.store.head(target).await.is_ok_and(|(info, details)| {
-            info.etag == self.info.etag
-                && info.size == self.info.size
-                && info.metadata == self.info.metadata
-                && details.storage_class == self.details.storage_class
-                && details.attributes.tags == self.details.attributes.tags
-                && details.attributes.grants == self.grants
-        })
+    async fn matches(&self, context: &ConsoleContext<'_>, target: &ObjectRef) -> Result<bool, Error> {
+        let Ok((info, details)) = context.store.head(target).await else {
+            return Ok(false);
+        };
+        let mut metadata = self.info.metadata.clone();
+        // Another bucket may have a default key of its own.
+        if target.bucket != self.source.bucket
+            && let Some(kms) = info.metadata.kms()
+        {
+            metadata.set_kms(Some(&kms));
+        }
+        let is_alike = info.size == self.info.size
+            && info.metadata == metadata
+            && details.storage_class == self.details.storage_class
+            && details.attributes.tags == self.details.attributes.tags
+            && details.attributes.grants == self.grants;
+        if !is_alike || info.etag == self.info.etag {
+            return Ok(is_alike);
+        }
+        // A copy that rewrites a multipart object has one part, and so another ETag.
+        self.has_same_content(context, target, &info.etag).await
     }
+
+    /// Compares the source with the target that has `etag`, up to their first difference.
+    async fn has_same_content(
+        &self,
+        context: &ConsoleContext<'_>,
+        target: &ObjectRef,
+        etag: &ETag,
+    ) -> Result<bool, Error> {
+        let mut original = context.store.get(self.source, u64::MAX).await?;
+        let mut copy = context.store.get(target, u64::MAX).await?;
+        if original.info.etag != self.info.etag || copy.info.etag != *etag {
+            return Ok(false);
+        }
+        let mut copied = Bytes::new();
+        while let Some(mut expected) = original.piece().await? {
+            while !expected.is_empty() {
+                if copied.is_empty() {
+                    let Some(piece) = copy.piece().await? else {
+                        return Ok(false);
+                    };
+                    copied = piece;
+                }
+                let length = expected.len().min(copied.len());
+                if expected[..length] != copied[..length] {
+                    return Ok(false);
+                }
+                expected.advance(length);
+                copied.advance(length);
+            }
+        }
+        Ok(copied.is_empty() && copy.piece().await?.is_none())
+    }
+}
+
+/// The details of an object leave out a lock that the login may not read. So where locks can exist, a move needs those
+/// permissions. It is refused whether or not the object is locked, and so reveals nothing.
+async fn require_readable_lock(context: &ConsoleContext<'_>, object: &ObjectRef) -> Result<(), Problem> {
+    let name = raft_types::BucketName::new(object.bucket.as_str()).map_err(Problem::invalid)?;
+    let bucket = queries::bucket_by_name(&context.tables(), &name)?;
+    if bucket.is_none_or(|(_, record)| record.lock.is_none()) {
+        return Ok(());
+    }
+    for (operation, permission) in [
+        (Operation::GetObjectRetention, Permission::GetObjectRetention),
+        (Operation::GetObjectLegalHold, Permission::GetObjectLegalHold),
+    ] {
+        match context.store.describe(object, operation, permission).await {
+            Ok(_) => {}
+            Err(Error::AccessDenied) => {
+                return Err(Problem::new(
+                    StatusCode::FORBIDDEN,
+                    "You may not see whether the object has a retention or a legal hold, which a move would leave \
+                     behind. Copy it instead.",
+                ));
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
 }
 
 /// Leaves out the grants that the object's bucket ignores, which would take effect in another bucket.
 async fn effective_grants(context: &ConsoleContext<'_>, object: &ObjectRef) -> Result<Vec<AclGrant>, Error> {
-    let description = context.store.acl(object).await?;
+    let description = context
+        .store
+        .describe(object, Operation::GetObjectAcl, Permission::GetObjectAcl)
+        .await?;
     let documents = description.bucket.documents;
     let allows_public = !documents.block.ignore_public_acls && !context.policy.blocks_public_access();
     let mut grants = description.details.attributes.grants;

@@ -18,8 +18,9 @@ use crate::history::undo_hint;
 use crate::html::{
     Page, action, badge, checkbox, destructive, dialog, empty, input, name, next_page, table, url,
 };
-use crate::objects::folder_of;
+use crate::objects::destination::{self, Destination};
 use crate::objects::selection::{MAX_ROWS, RowKind};
+use crate::objects::{folder_of, uploads};
 use crate::problem::Problem;
 
 /// A bucket as one user sees it.
@@ -62,11 +63,13 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let is_versioning_declared = declares_versioning(&context.tables(), bucket)?;
     let folder = folder_of(prefix);
     let is_empty = crate::html::is_blank(&rows);
+    let destination = browser.destination(folder).await;
+    let uploads = Box::pin(uploads::reminder(context, &browser.bucket, folder)).await?;
     let content = html! {
         header.heading {
             (browser.breadcrumbs(folder))
             div.controls {
-                (browser.folder_controls(folder))
+                (browser.folder_controls(folder, destination.as_ref()))
                 @if context.may::<calls::ListHistory>() || browser.may(Permission::ReadHistory, "") {
                     a.button href=(browser.url("history", &[("prefix", folder)])) { "History" }
                 }
@@ -74,6 +77,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                 @if prefix.is_empty() && is_empty { (browser.delete_bucket()) }
             }
         }
+        (uploads)
         section.card data-upload=[browser.can(Action::Write, folder).then(|| browser.url("", &[("prefix", folder)]))] {
             form.filters action="browse" role="search" {
                 input type="hidden" name="bucket" value=(bucket);
@@ -82,7 +86,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                 @if browser.versioning.is_some() { (checkbox("Versions and deleted", "versions", params.has("versions"))) }
                 button { "Go" }
             }
-            @if !is_empty { (browser.selection_bar(folder)) (table("Objects", titles, rows)) }
+            @if !is_empty { (browser.selection_bar(folder, destination.as_ref())) (table("Objects", titles, rows)) }
             @else if !browser.can(Action::List, prefix) { (empty("No listing", "You may not list these objects.")) }
             @else if params.has("after") { (empty("No more objects", "The listing ends before this page.")) }
             @else if prefix == folder && !browser.may(Permission::PutObject, folder) { (empty("Nothing here yet", "This folder has no objects.")) }
@@ -105,6 +109,13 @@ pub(super) fn path_title(bucket: &str, path: &str, link: &dyn Fn(&str) -> String
             }
             (name(&path[folder_of(path).len()..]))
         }
+    }
+}
+
+fn destination_fields(destination: &Destination) -> Html {
+    html! {
+        (input("Destination bucket", "to_bucket", destination.bucket.as_str(), ""))
+        (input("Destination path", "to", &destination.path, "Existing objects are never overwritten."))
     }
 }
 
@@ -199,7 +210,7 @@ impl<'a> Browser<'a> {
                 .await?;
             (
                 page.common_prefixes,
-                html! { @for version in &page.versions { (self.version_row(version, &shown)) } },
+                html! { @for version in &page.versions { (self.version_row(version, &shown, false)) } },
                 page.next,
             )
         } else {
@@ -264,7 +275,13 @@ impl<'a> Browser<'a> {
         }
     }
 
-    pub(super) fn version_row(&self, listed: &ListedVersion, shown: &dyn Fn(&str) -> Html) -> Html {
+    /// `is_in_view` says that the page shows this version, and so cannot stay once it is deleted.
+    pub(super) fn version_row(
+        &self,
+        listed: &ListedVersion,
+        shown: &dyn Fn(&str) -> Html,
+        is_in_view: bool,
+    ) -> Html {
         let (key, size, modified) = match &listed.content {
             VersionContent::Object(entry) => (entry.key.as_str(), Some(entry.size), entry.last_modified),
             VersionContent::DeleteMarker(key, at) => (key.as_str(), None, *at),
@@ -284,7 +301,7 @@ impl<'a> Browser<'a> {
                         @else { (destructive("Restore", &link("restore"), &format!("Versioning is suspended, so this replaces what was written to the key since then. {}", self.undo_hint))) }
                     }
                     @if size.is_none() && listed.is_latest { @if self.may(Permission::DeleteObjectVersion, key) { (action("Undelete", &link("undelete"))) } }
-                    @else { (self.delete(key, version, "")) }
+                    @else { (self.delete(key, version, if is_in_view { "1" } else { "" })) }
                 } }
             }
         }
@@ -294,7 +311,7 @@ impl<'a> Browser<'a> {
         html! { @if self.may(Permission::GetObject.of_version(!version.is_empty()), key) { a.button href=(self.url("data", &[("key", key), ("version", version)])) { "Download" } } }
     }
 
-    /// With a value for `leave`, the browser goes to the object's folder afterwards.
+    /// With a value for `leave`, the browser then goes to the current version, or else to the object's folder.
     pub(super) fn delete(&self, key: &str, version: &str, leave: &str) -> Html {
         let consequence = match version {
             "" => format!("“{key}” {}", self.fate()),
@@ -315,24 +332,33 @@ impl<'a> Browser<'a> {
         }
     }
 
+    /// Where the forms that copy `path` start; `None` if the login can write nowhere.
+    pub(super) async fn destination(&self, path: &str) -> Option<Destination> {
+        Box::pin(destination::propose(
+            self.context,
+            &self.bucket,
+            &self.rights,
+            path,
+        ))
+        .await
+    }
+
     /// The dialogs that copy and move the object or folder named by `fields`.
-    pub(super) fn copy_and_move(&self, what: &str, path: &str, fields: &[(&str, &str)]) -> Html {
-        let form = || self.destination_fields(path);
+    pub(super) fn copy_and_move(
+        &self,
+        what: &str,
+        path: &str,
+        fields: &[(&str, &str)],
+        destination: Option<&Destination>,
+    ) -> Html {
         let is_current = fields
             .iter()
             .all(|(name, value)| *name != "version" || value.is_empty());
         html! {
-            @if self.can(Action::Read, path) && self.can(Action::Write, path) {
-                (dialog(&format!("Copy {what}"), &self.url("copy", fields), form()))
-                @if is_current && self.may(Permission::DeleteObject, path) { (dialog(&format!("Move {what}"), &self.url("move", fields), form())) }
+            @if let Some(destination) = destination {
+                (dialog(&format!("Copy {what}"), &self.url("copy", fields), destination_fields(destination)))
+                @if is_current && self.may(Permission::DeleteObject, path) { (dialog(&format!("Move {what}"), &self.url("move", fields), destination_fields(destination))) }
             }
-        }
-    }
-
-    fn destination_fields(&self, path: &str) -> Html {
-        html! {
-            (input("Destination bucket", "to_bucket", self.bucket.as_str(), ""))
-            (input("Destination path", "to", path, "Existing objects are never overwritten."))
         }
     }
 
@@ -356,7 +382,7 @@ impl<'a> Browser<'a> {
     }
 
     /// `console.js` adds the ticked rows to these forms.
-    fn selection_bar(&self, folder: &str) -> Html {
+    fn selection_bar(&self, folder: &str, destination: Option<&Destination>) -> Html {
         if !self.is_selectable() {
             return html! {};
         }
@@ -373,9 +399,9 @@ impl<'a> Browser<'a> {
                 output {}
                 div.controls hidden {
                     @if may_read { button type="button" data-downloads=(target("zip")) { "Download selected" } }
-                    @if may_read && self.can(Action::Write, folder) {
-                        (dialog("Copy selected", &target("copy-selected"), self.destination_fields(folder)))
-                        @if may_delete { (dialog("Move selected", &target("move-selected"), self.destination_fields(folder))) }
+                    @if let Some(destination) = destination.filter(|_| may_read) {
+                        (dialog("Copy selected", &target("copy-selected"), destination_fields(destination)))
+                        @if may_delete { (dialog("Move selected", &target("move-selected"), destination_fields(destination))) }
                     }
                     @if may_delete { (destructive("Delete selected", &target("delete-selected"), &consequence)) }
                 }
@@ -383,9 +409,11 @@ impl<'a> Browser<'a> {
         }
     }
 
-    fn folder_controls(&self, folder: &str) -> Html {
+    fn folder_controls(&self, folder: &str, destination: Option<&Destination>) -> Html {
         let here = [("prefix", folder)];
         let can_list = self.can(Action::List, folder);
+        let may_list = self.may(Permission::ListBucket, folder);
+        let may_read_all = may_list && self.may(Permission::GetObject, folder);
         html! {
             @if self.may(Permission::PutObject, folder) {
                 label.button.primary { "Upload files" input.hidden type="file" multiple; }
@@ -393,9 +421,9 @@ impl<'a> Browser<'a> {
                 // `upload.js` stores the folder's marker like an empty file.
                 @if can_list { (dialog("New folder", &self.url("data", &here), input("Name", "new_folder", "", ""))) }
             }
-            @if can_list && self.can(Action::Read, folder) { a.button href=(self.url("zip", &here)) { "Download ZIP" } }
-            @if can_list && !folder.is_empty() {
-                (self.copy_and_move("folder", folder, &here))
+            @if may_read_all { a.button href=(self.url("zip", &here)) { "Download ZIP" } }
+            @if may_list && !folder.is_empty() {
+                @if may_read_all { (self.copy_and_move("folder", folder, &here, destination)) }
                 @if self.may(Permission::DeleteObject, folder) {
                     (destructive("Delete folder", &self.url("delete-folder", &here), &format!("Every object in “{folder}” and its subfolders {}", self.fate())))
                 }

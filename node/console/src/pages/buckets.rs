@@ -13,6 +13,7 @@ use crate::bucket_settings::general::create_dialog;
 use crate::calls;
 use crate::context::ConsoleContext;
 use crate::html::{Page, badge, card, count, empty, heading, name, next_page, table, url};
+use crate::objects::uploads::counters;
 use crate::problem::Problem;
 
 const PAGE: u32 = 200;
@@ -62,7 +63,10 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                     @if reach.only_reads { " " (badge("", "Read only")) }
                 }
                 @if context.may::<calls::ListBuckets>() || reach.is_whole {
-                    td.number { (count(bucket.objects)) } td.number { (count(bucket.versions)) } td.number { (bytes(bucket.bytes)) }
+                    td.number { (count(bucket.objects)) } td.number { (count(bucket.versions)) } td.number { div {
+                        (bytes(bucket.bytes))
+                        (incomplete_uploads(context, &bucket.name, rights.get(&bucket.name))?)
+                    } }
                 } @else {
                     td.number colspan="3" { small { "Your key reaches a part of it" } }
                 }
@@ -91,6 +95,21 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         (shared_card(&shared))
     };
     Ok(Page::new("Buckets", content))
+}
+
+/// The space that counts against a quota beside the bucket's size.
+fn incomplete_uploads(
+    context: &ConsoleContext<'_>,
+    bucket: &str,
+    rights: Option<&BucketRights>,
+) -> Result<Html, Problem> {
+    let part_bytes = counters(context, bucket)?.part_bytes;
+    let text = format!("+ {} in incomplete uploads", bytes(part_bytes));
+    let may_list = rights.is_some_and(|rights| rights.can(Permission::ListBucketMultipartUploads, ""));
+    Ok(html! {
+        @if part_bytes > 0 && may_list { div { small { a href=(url("uploads", &[("bucket", bucket)])) { (text) } } } }
+        @else if part_bytes > 0 && context.may::<calls::ListBuckets>() { div { small { (text) } } }
+    })
 }
 
 /// What the login can do in a bucket.

@@ -85,6 +85,7 @@ pub(crate) async fn render(context: &ConsoleContext<'_>, path: &str) -> Reply {
         "" if context.may::<calls::GetStatus>() => (path, overview::page(context).await),
         "" | "buckets" => ("buckets", buckets::page(context).await),
         "browse" => ("buckets", browse::page(context).await),
+        "uploads" => ("buckets", Box::pin(crate::objects::uploads::page(context)).await),
         "object" => ("buckets", object::page(context).await),
         "properties" => ("buckets", properties::page(context).await),
         "history" => ("buckets", Box::pin(history::page(context)).await),

@@ -56,13 +56,14 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     ];
     let shown_version = info.version.as_ref().map_or("", |version| version.as_str());
     let is_locked = attributes.legal_hold || active_retention(&attributes).is_some();
+    let destination = browser.destination(key).await;
     let content = html! {
         header.heading {
             (browser.breadcrumbs(key))
             div.controls {
                 a.button.primary href=(source) { "Download" }
                 @if !context.policy.blocks_public_access() { (dialog("Share", &browser.url("share-link", &here), select("The link expires after", "lifetime", "1d", &lifetimes))) }
-                (browser.copy_and_move("object", key, &here))
+                (browser.copy_and_move("object", key, &here, destination.as_ref()))
                 @if version.is_empty() || !is_locked { (browser.delete(key, version, "1")) }
             }
         }
@@ -213,9 +214,13 @@ async fn versions(context: &ConsoleContext<'_>, browser: &Browser<'_>, key: &str
         VersionContent::Object(entry) => entry.key.as_str() == key,
         VersionContent::DeleteMarker(marked, _) => marked.as_str() == key,
     });
+    let in_view = context.params.version();
     Ok(html! {
         (table("Versions", &["Version", "State", ">Size", "Modified", ""], html! {
-            @for version in &page.versions { (browser.version_row(version, &|_| name(version.version.as_str()))) }
+            @for version in &page.versions {
+                @let is_in_view = in_view.as_ref().map_or(version.is_latest, |shown| *shown == version.version);
+                (browser.version_row(version, &|_| name(version.version.as_str()), is_in_view))
+            }
         }))
         @if page.versions.len() == VERSIONS as usize { footer { a href=(browser.url("browse", &[("prefix", key), ("versions", "on")])) { "All versions" } } }
     })

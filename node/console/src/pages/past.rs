@@ -70,6 +70,9 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         }
         (notice("warn", format!("You are viewing the past: {}", past.label), html! {
             @if listed.is_ok() { p { "This view is read-only. S3 clients can read it as the bucket " code { (past.alias.as_str()) } "." } }
+            @if let Some(reason) = context.unavailable::<calls::PlanRestore>("Restore") {
+                p { @if crate::html::is_blank(&reason) { "Restoring needs the admin role. Ask an admin, or download the objects and upload them again." } @else { (reason) } }
+            }
         }))
         section.card {
             form.filters action="past" role="search" {

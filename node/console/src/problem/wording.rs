@@ -14,7 +14,8 @@ pub(crate) fn title(status: StatusCode) -> &'static str {
         StatusCode::FORBIDDEN => "You do not have access",
         StatusCode::NOT_FOUND => "Not found",
         StatusCode::BAD_REQUEST => "This link is not valid",
-        StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => "Try again in a moment",
+        StatusCode::TOO_MANY_REQUESTS => "A limit is reached",
+        StatusCode::SERVICE_UNAVAILABLE => "Try again in a moment",
         _ => "This page cannot be shown",
     }
 }
@@ -29,13 +30,16 @@ pub(crate) fn conflict(error: &Error) -> String {
     let message = match error {
         Error::BucketAlreadyExists => "Another user has a bucket of this name. Choose another name.",
         Error::BucketAlreadyOwnedByYou => "You already have a bucket of this name.",
-        Error::ReservedBucketName => "This bucket name is reserved. Choose another name.",
+        Error::ReservedBucketName => {
+            "This name is reserved for the path of the console or of the metrics. Choose another name."
+        }
+        Error::NoSuchUpload => "This upload has completed or was aborted.",
         Error::TooManyBuckets => "You have reached the limit on buckets. Delete one first.",
         Error::BucketNotEmpty => {
             "The bucket is not empty; old versions count too. Empty it on its Properties page first."
         }
         Error::QuotaExceeded => {
-            "The storage quota is used up. Delete objects or old versions, or ask an operator for more."
+            "The storage quota is used up. Delete objects, old versions or incomplete uploads, or ask an operator for more."
         }
         Error::BudgetSpent => {
             "The monthly budget for reading this object is spent. An operator can raise it."
@@ -72,6 +76,7 @@ pub(crate) fn name_attempt(action: &str, problem: Problem) -> Problem {
         "undelete" | "restore" => "restore this object",
         "copy" | "copy-selected" => "copy this to that destination",
         "move" | "move-selected" => "move this to that destination",
+        "abort-upload" => "abort this upload",
         "share-link" => "share this object",
         "object-tags" => "change this object's tags",
         "retention" => "set this retention",

@@ -2,8 +2,8 @@
 
 use api_s3::documents::{BucketDocuments, Permission};
 use api_s3::port::{
-    BucketChange, BucketName, CreateBucket, Error, ListUploads, ObjectGateway, Operation, Resource,
-    UploadPage, UploadRef,
+    BucketChange, BucketName, Caller, CreateBucket, Error, FindObject, ListParts, ListUploads, ObjectGateway,
+    ObjectKey, Operation, PartPage, RequestContext, Resource, UploadPage, UploadRef,
 };
 use http::Method;
 use raft_machine::queries;
@@ -55,6 +55,22 @@ impl Store {
             }
             None => Box::pin(gateway.unpublish(view, &caller, bucket)).await,
         })
+    }
+
+    /// Finds a page of a website as a visitor without a key would, from the address of this request.
+    pub(crate) async fn visit(&self, bucket: &BucketName, key: ObjectKey) -> Result<(), Error> {
+        let mut call = self.observe(Operation::HeadObject, Method::HEAD, bucket, Some(&key));
+        let view = self.view_for(&mut call).await?;
+        let mut context = RequestContext::of(self.caller.context().connection);
+        context.client = self.caller.context().client.clone();
+        let visitor = Caller::anonymous().with_context(context);
+        let request = FindObject {
+            bucket: bucket.clone(),
+            key,
+            part: None,
+        };
+        let found = Box::pin(self.gateway().find_page(&view, visitor, request)).await;
+        call.finish(found.map(drop))
     }
 
     /// Fails unless the setting is still `old`.
@@ -151,6 +167,18 @@ impl Store {
                 .list_uploads(view, self.caller.clone(), request)
                 .await,
         )
+    }
+
+    pub(crate) async fn list_parts(&self, request: ListParts) -> Result<PartPage, Error> {
+        let upload = &request.upload;
+        let mut call = self.observe(
+            Operation::ListParts,
+            Method::GET,
+            &upload.bucket,
+            Some(&upload.key),
+        );
+        let view = self.view_for(&mut call).await?;
+        call.finish(Box::pin(self.gateway().list_parts(view, self.caller.clone(), request)).await)
     }
 
     pub(crate) async fn abort_upload(&self, upload: UploadRef) -> Result<(), Error> {
