@@ -8,6 +8,7 @@ use raft_machine::queries;
 use raft_types::BucketName;
 use raft_types::records::Grantee;
 
+use super::object_acls::ObjectAcls;
 use super::state::{AccessState, Holder, HolderKind};
 use super::{LONGEST_SEARCH, wording};
 use crate::base::error::Error;
@@ -16,16 +17,19 @@ use crate::base::service::AdminService;
 const MAX_ENTRIES: usize = 1_000;
 /// Stands for a user that no policy names.
 const ANY_USER: &str = "<user>";
-const OMITTED: &str = "Not shown: objects' ACLs, the limits of managed users' keys and of sessions, named keys, \
-    pass-through buckets, replication and the console's admin login. Conditions are not evaluated; to decide one \
-    request, use `holdfast admin access explain`.";
+const OMITTED: &str = "Not shown: the ACLs of old versions, the limits of sessions, named keys, pass-through buckets, \
+    replication and the console's admin login. Conditions are not evaluated; to decide one request, use \
+    `holdfast admin access explain`.";
+const BY_KEY: &str = "A user whose active keys are all limited is listed with what each key can reach. A new key can \
+    have all the rights of its user.";
 
 impl AdminService {
     pub(crate) async fn access_list(&self, request: ListAccessRequest) -> Result<AccessList, Error> {
         let gateway = self.gateway.clone();
         let agreement = self.agreement.clone();
         let listed = self.query(move |tables| {
-            let state = AccessState::read(&gateway, &agreement, tables)?;
+            let mut state = AccessState::read(&gateway, &agreement, tables)?;
+            state.apply_key_limits()?;
             match (&request.user, &request.bucket) {
                 (Some(user), None) => of_user(state, user),
                 (None, Some(bucket)) => of_bucket(state, bucket),
@@ -62,6 +66,8 @@ fn of_user(mut state: AccessState<'_>, name: &str) -> Result<AccessList, Error> 
             .flat_map(|holder| &holder.buckets)
             .map(String::as_str),
     );
+    missing.sort_unstable();
+    missing.dedup();
     missing.retain(|name| {
         !buckets
             .iter()
@@ -82,6 +88,9 @@ fn of_user(mut state: AccessState<'_>, name: &str) -> Result<AccessList, Error> 
             accounts.join(", ")
         ));
     }
+    list.notes.extend(by_key_note(&holders));
+    list.notes
+        .push("The ACLs of objects are shown only in the list of their bucket.".to_owned());
     list.service_accounts = accounts;
     Ok(list)
 }
@@ -104,6 +113,15 @@ fn of_bucket(mut state: AccessState<'_>, name: &str) -> Result<AccessList, Error
             state.add_unrecorded(user);
         }
     }
+    let buckets = [UsableBucket { id, record }];
+    let acls = if documents.uses_acls() {
+        ObjectAcls::scan(&state, &buckets[0])?
+    } else {
+        ObjectAcls::default()
+    };
+    for user in acls.users() {
+        state.add_unrecorded(user);
+    }
     let everyone = [
         Holder::new(HolderKind::Anonymous, "", Caller::anonymous()),
         Holder::new(
@@ -112,7 +130,6 @@ fn of_bucket(mut state: AccessState<'_>, name: &str) -> Result<AccessList, Error
             state.grants.simulate_user(ANY_USER, None),
         ),
     ];
-    let buckets = [UsableBucket { id, record }];
     let mut list = AccessList::default();
     // What everyone has is listed once, instead of for each user.
     let mut shared = Vec::new();
@@ -120,14 +137,21 @@ fn of_bucket(mut state: AccessState<'_>, name: &str) -> Result<AccessList, Error
         add_entries(&mut list, &state, &[holder], &buckets, &shared)?;
         shared.extend(state.reach(holder, &buckets[0])?);
     }
-    add_entries(
-        &mut list,
-        &state,
-        &Vec::from_iter(&state.holders),
-        &buckets,
-        &shared,
-    )?;
+    // Public objects come first too, so that a long list never hides them.
+    acls.add_entries(&mut list, &state, &Vec::from_iter(&everyone), &buckets[0])?;
+    let holders = Vec::from_iter(&state.holders);
+    add_entries(&mut list, &state, &holders, &buckets, &shared)?;
+    acls.add_entries(&mut list, &state, &holders, &buckets[0])?;
+    list.truncated |= list.entries.len() > MAX_ENTRIES;
+    list.entries.truncate(MAX_ENTRIES);
+    list.notes.extend(acls.notes());
+    list.notes.extend(by_key_note(&holders));
     Ok(list)
+}
+
+fn by_key_note(holders: &[&Holder]) -> Option<String> {
+    let has_key = holders.iter().any(|holder| holder.kind == HolderKind::LimitedKey);
+    has_key.then(|| BY_KEY.to_owned())
 }
 
 fn includes(shared: &Reach, own: &Reach) -> bool {

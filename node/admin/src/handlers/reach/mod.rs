@@ -2,6 +2,7 @@
 
 mod listing;
 mod new_key;
+mod object_acls;
 mod remaining;
 mod state;
 mod wording;

@@ -1,5 +1,7 @@
 //! The holders of rights in one view of the metadata.
 
+use std::collections::BTreeMap;
+
 use api_s3::port::Caller;
 use node_cluster::settings::agreement::Agreement;
 use node_config::AllowedBuckets;
@@ -7,6 +9,7 @@ use node_identity::grants::{Grants, key_status, simulated_session};
 use node_storage::objects::{AccessPolicy, Gateway, Reach, SessionIssuer, UsableBucket};
 use raft::View;
 use raft_machine::{queries, teams};
+use raft_types::records::ObjectRecord;
 use raft_types::teams::{EntityKey, EntityKind};
 
 use super::PARENT_TAG;
@@ -17,12 +20,15 @@ pub(super) enum HolderKind {
     Anonymous,
     EveryUser,
     Managed,
+    /// One key of a managed user, with its actions and scopes.
+    LimitedKey,
     /// One key of a user in the settings.
     Configured,
     Role,
     Person,
 }
 
+#[derive(Clone)]
 pub(super) struct Holder {
     pub(super) kind: HolderKind,
     pub(super) name: String,
@@ -123,6 +129,37 @@ impl<'a> AccessState<'a> {
         }
     }
 
+    /// Replaces each managed user whose active keys are all limited with those keys, because it can reach no more than
+    /// they can.
+    pub(super) fn apply_key_limits(&mut self) -> Result<(), Error> {
+        let mut limited = BTreeMap::new();
+        for (name, user) in queries::users(self.tables)? {
+            let active = Vec::from_iter(user.keys.iter().filter(|key| key_status(&user, key) == "active"));
+            let has_full_key = active
+                .iter()
+                .any(|key| key.actions.is_empty() && key.scopes.is_empty());
+            let credentials = active.iter().filter_map(|key| self.grants.credential(&key.id));
+            let callers = Vec::from_iter(credentials.map(Caller::verified));
+            if !has_full_key && !callers.is_empty() {
+                limited.insert(name.as_str().to_owned(), callers);
+            }
+        }
+        for holder in std::mem::take(&mut self.holders) {
+            match limited
+                .get(&holder.name)
+                .filter(|_| holder.kind == HolderKind::Managed)
+            {
+                Some(callers) => self.holders.extend(callers.iter().map(|caller| Holder {
+                    kind: HolderKind::LimitedKey,
+                    caller: caller.clone(),
+                    ..holder.clone()
+                })),
+                None => self.holders.push(holder),
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn buckets(&self) -> Result<Vec<UsableBucket>, Error> {
         let all = queries::buckets_after(self.tables, None, usize::MAX)?;
         Ok(all
@@ -135,12 +172,20 @@ impl<'a> AccessState<'a> {
         let found = self
             .gateway
             .reach(self.tables, &self.grants, &holder.caller, bucket);
-        found.map_err(|error| {
-            Error::Internal(format!(
-                "cannot read the documents of bucket {}: {error}",
-                bucket.record.name
-            ))
-        })
+        found.map_err(|error| unreadable(bucket, &error))
+    }
+
+    pub(super) fn reach_by_acl(
+        &self,
+        holder: &Holder,
+        bucket: &UsableBucket,
+        key: &str,
+        object: &ObjectRecord,
+    ) -> Result<Option<Reach>, Error> {
+        let found = self
+            .gateway
+            .reach_by_acl(self.tables, &self.grants, &holder.caller, bucket, key, object);
+        found.map_err(|error| unreadable(bucket, &error))
     }
 
     /// The enabled users that were imported from the service accounts of `parent`.
@@ -162,6 +207,11 @@ impl<'a> AccessState<'a> {
         }
         accounts
     }
+}
+
+fn unreadable(bucket: &UsableBucket, error: &api_s3::port::Error) -> Error {
+    let name = &bucket.record.name;
+    Error::Internal(format!("cannot read the documents of bucket {name}: {error}"))
 }
 
 /// `None` if the key is revoked.

@@ -52,7 +52,9 @@ pub(super) fn label(holder: &Holder) -> String {
         HolderKind::Anonymous => "everyone (public)".to_owned(),
         HolderKind::EveryUser => "every user".to_owned(),
         HolderKind::Managed | HolderKind::Person => format!("user {name}"),
-        HolderKind::Configured => format!("user {name} (key {})", holder.caller.access_key()),
+        HolderKind::Configured | HolderKind::LimitedKey => {
+            format!("user {name} (key {})", holder.caller.access_key())
+        }
         HolderKind::Role => format!("role {name}"),
     }
 }
@@ -65,6 +67,7 @@ pub(super) fn source(source: &AccessSource) -> &str {
         AccessSource::Attached(policy) => policy,
         AccessSource::BucketPolicy => "the bucket policy",
         AccessSource::Acl => "the bucket's ACL",
+        AccessSource::ObjectAcl => "the object's ACL",
     }
 }
 
@@ -112,6 +115,9 @@ pub(super) fn remedy(entities: &Entities, holder: &Holder, bucket: &str, source:
         }
         (AccessSource::Acl, _) => {
             return "remove the grant with `aws s3api put-bucket-acl`".to_owned();
+        }
+        (AccessSource::ObjectAcl, _) => {
+            return "remove the grant with `aws s3api put-object-acl`".to_owned();
         }
         (_, HolderKind::Configured) => "cluster settings edit".to_owned(),
         (_, HolderKind::Person) => {

@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 use api_s3::documents::{Audience, Effect, KeyPattern, Permission, StatementOutline};
 use api_s3::port::{Caller, Error};
 use raft_machine::ReadTables;
+use raft_types::records::ObjectRecord;
 
 use super::access::{AccessPolicy, UsableBucket, owned_bucket};
 use super::attached;
@@ -29,6 +30,8 @@ pub enum AccessSource {
     BucketPolicy,
     /// The bucket's ACL.
     Acl,
+    /// The ACL of one object.
+    ObjectAcl,
 }
 
 /// The permissions that one source gives on some keys.
@@ -70,14 +73,7 @@ impl Gateway {
         caller: &Caller,
         bucket: &UsableBucket,
     ) -> Result<Vec<Reach>, Error> {
-        let guarded = Guarded {
-            documents: self.documents.get(tables, bucket.id, &bucket.record)?,
-            bucket: bucket.clone(),
-            statements: OnceLock::new(),
-            is_past: false,
-            version: OnceLock::new(),
-            is_replication: false,
-        };
+        let guarded = self.guarded_for_listing(tables, bucket)?;
         let statements = statements(users, caller, &guarded);
         let may_delete = owned_bucket(users, caller, bucket.clone()).is_ok();
         let mut found = BTreeMap::new();
@@ -93,9 +89,67 @@ impl Gateway {
                 key: "",
                 object: None,
             };
-            add_permission(&decision, &statements, &mut found);
+            add_permission(
+                &decision,
+                allowed(&decision, &statements),
+                &statements,
+                &mut found,
+            );
         }
         Ok(found.into_values().collect())
+    }
+
+    /// What the ACL of one object gives the caller. Its `keys` are those that start with the object's key, so a Deny
+    /// of only that key is marked as a limit. Blocks on the disk.
+    pub fn reach_by_acl(
+        &self,
+        tables: &impl ReadTables,
+        users: &dyn AccessPolicy,
+        caller: &Caller,
+        bucket: &UsableBucket,
+        key: &str,
+        object: &ObjectRecord,
+    ) -> Result<Option<Reach>, Error> {
+        let guarded = self.guarded_for_listing(tables, bucket)?;
+        let statements = statements(users, caller, &guarded);
+        let block = block_in_force(users, &guarded.documents);
+        let allowance = Allowance {
+            source: AccessSource::ObjectAcl,
+            keys: KeyPattern::under(key),
+            is_conditional: false,
+        };
+        let mut found = BTreeMap::new();
+        for permission in Permission::with_extensions() {
+            let (on_bucket, _) = permission.acl();
+            let decision = Decision {
+                users,
+                caller,
+                guarded: &guarded,
+                permission,
+                key,
+                object: Some(object),
+            };
+            if on_bucket.is_none()
+                && decision.is_allowed_by_acl(block)
+                && caller
+                    .grant_ids()
+                    .any(|grant| decision.is_within_key_limits(grant))
+            {
+                add_permission(&decision, [allowance.clone()], &statements, &mut found);
+            }
+        }
+        Ok(found.into_values().next())
+    }
+
+    fn guarded_for_listing(&self, tables: &impl ReadTables, bucket: &UsableBucket) -> Result<Guarded, Error> {
+        Ok(Guarded {
+            documents: self.documents.get(tables, bucket.id, &bucket.record)?,
+            bucket: bucket.clone(),
+            statements: OnceLock::new(),
+            is_past: false,
+            version: OnceLock::new(),
+            is_replication: false,
+        })
     }
 }
 
@@ -125,18 +179,25 @@ fn statements<'a>(
     all
 }
 
+/// What allows the permission to the caller, before Denies.
+fn allowed(decision: &Decision<'_>, statements: &[Statement<'_>]) -> BTreeSet<Allowance> {
+    let mut all = BTreeSet::new();
+    for grant in decision.caller.grant_ids() {
+        for allowance in allowances(decision, grant, statements) {
+            all.extend(within_key_limits(decision, grant, &allowance));
+        }
+    }
+    all
+}
+
+/// Adds the permission for each allowance that no Deny always refuses.
 fn add_permission(
     decision: &Decision<'_>,
+    allowed: impl IntoIterator<Item = Allowance>,
     statements: &[Statement<'_>],
     found: &mut BTreeMap<Allowance, Reach>,
 ) {
     let permission = decision.permission;
-    let mut allowed = BTreeSet::new();
-    for grant in decision.caller.grant_ids() {
-        for allowance in allowances(decision, grant, statements) {
-            allowed.extend(within_key_limits(decision, grant, &allowance));
-        }
-    }
     for allowance in allowed {
         let denies = Vec::from_iter(statements.iter().filter(|statement| {
             statement.outline.effect() == Effect::Deny
