@@ -26,7 +26,8 @@ const COMMON_ACTIONS: [&str; 5] = [
     "s3:ListBucket",
     CREATE_BUCKET,
 ];
-const DETAILS: [&str; 5] = ["version", "size", "source_ip", "plain_http", "bypass_governance"];
+const CONNECTIONS: [(&str, &str); 2] = [("https", "HTTPS"), ("http", "Plain HTTP")];
+const DETAILS: [&str; 4] = ["version", "size", "source_ip", "bypass_governance"];
 
 pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
     context.require::<calls::ExplainAccess>()?;
@@ -47,9 +48,19 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let content = html! {
         (heading("Why is this denied?", "Describe a request to see how it would be decided now. Nothing is changed.", html! {}))
         (result)
-        (card("Request", form(&context.params, &listed.users)))
+        (card("Request", form(&context.params, connection(context), &listed.users)))
     };
     Ok(Page::new("Access check", content))
+}
+
+/// Unless the form says otherwise, clients are taken to connect as this browser has.
+fn connection(context: &ConsoleContext<'_>) -> &'static str {
+    match context.params.get("connection") {
+        "https" => "https",
+        "http" => "http",
+        _ if context.client.is_https && !context.params.has("plain_http") => "https",
+        _ => "http",
+    }
 }
 
 async fn explain(context: &ConsoleContext<'_>) -> Result<AccessExplanation, Problem> {
@@ -72,7 +83,7 @@ async fn explain(context: &ConsoleContext<'_>) -> Result<AccessExplanation, Prob
     request.version = params.optional("version");
     request.size = params.parsed("size", parse_size)?;
     request.source_ip = params.optional("source_ip");
-    request.plain_http = params.has("plain_http");
+    request.plain_http = connection(context) == "http";
     request.bypass_governance = params.has("bypass_governance");
     context.call::<calls::ExplainAccess>(request).await
 }
@@ -99,7 +110,7 @@ fn actions() -> Vec<(&'static str, &'static str)> {
         .collect()
 }
 
-fn form(params: &Params, users: &[User]) -> Html {
+fn form(params: &Params, connection: &str, users: &[User]) -> Html {
     let field = |label: &str, key: &str, hint: &str| input(label, key, params.get(key), hint);
     let has_details = DETAILS.iter().any(|key| !params.get(key).is_empty());
     let user_field = html! {
@@ -117,16 +128,16 @@ fn form(params: &Params, users: &[User]) -> Html {
             div.row {
                 (select("Action", "permission", params.get("permission"), &actions()))
                 (field("Bucket", "bucket", ""))
+                (select("Connection", "connection", connection, &CONNECTIONS))
             }
             (field("Key", "key", "For a listing, its prefix. Leave it empty for an action on the bucket."))
             details open[has_details] {
-                summary { "Version, size and connection" }
+                summary { "Version, size and address" }
                 div.row {
                     (field("Version id", "version", "Defaults to the current version."))
                     (field("Size", "size", "Of a write, such as 5GiB."))
                     (field("Client address", "source_ip", "For conditions on aws:SourceIp."))
                 }
-                (checkbox("The client does not use TLS", "plain_http", params.has("plain_http")))
                 (checkbox("The request asks to bypass governance retention", "bypass_governance", params.has("bypass_governance")))
             }
             footer { button.primary { "Check access" } }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Effect, Policy};
+use super::{Effect, Policy, ServiceAction};
 use crate::documents::pattern::{has_variable, substitute};
 use crate::documents::{ConditionKey, Permission};
 
@@ -88,6 +88,15 @@ impl Policy {
     pub fn tests_object_tags(&self) -> bool {
         self.conditions()
             .any(|condition| condition.key == ConditionKey::ExistingTag)
+    }
+
+    /// The keys that the statements on CreateBucket test.
+    pub fn keys_tested_at_creation(&self) -> impl Iterator<Item = ConditionKey> {
+        self.statements
+            .iter()
+            .filter(|statement| statement.service_actions.contains(&ServiceAction::CreateBucket))
+            .flat_map(|statement| &statement.conditions)
+            .map(|condition| condition.key)
     }
 
     /// The keys that the statements on a permission test.

@@ -76,10 +76,8 @@ impl AdminService {
             if request.role.is_some() && explanation.cause == "no_grant" {
                 explanation.reason.push_str(PERSONAL_ACCESS);
             }
-            let assumptions = simulated
-                .permission
-                .and_then(|permission| request::assumptions(request, &policies, permission));
-            explanation.reason.extend(assumptions.as_deref());
+            let assumptions = request::assumptions(request, &policies, simulated.permission);
+            explanation.reason.push_str(&assumptions);
             response.allowed |= explanation.is_allowed;
             response.decisions.push(decision(candidate.label, explanation));
         }

@@ -15,6 +15,8 @@ use crate::base::service::invalid;
 
 const MAX_TEXT: usize = 1_024;
 const MAX_SIZE: u64 = 1 << 50;
+const ASSUMED_TLS: &str = " The policy tests aws:SecureTransport, and this check assumed TLS. A request over plain \
+                           HTTP can differ.";
 
 pub(super) fn parse(request: &ExplainAccessRequest) -> Result<SimulatedRequest, Error> {
     let optional = [
@@ -92,12 +94,12 @@ pub(super) fn context(request: &ExplainAccessRequest) -> Result<RequestContext, 
     Ok(context)
 }
 
-/// A sentence on the facts that the policy tests and the request does not give.
+/// Sentences on the facts that the policies test and the request does not give. `permission` is `None` for CreateBucket.
 pub(super) fn assumptions(
     request: &ExplainAccessRequest,
     policies: &[&Policy],
-    permission: Permission,
-) -> Option<String> {
+    permission: Option<Permission>,
+) -> String {
     use ConditionKey as Key;
     let is_missing = |key: &Key| match key {
         Key::SourceIp => request.source_ip.is_none(),
@@ -111,20 +113,29 @@ pub(super) fn assumptions(
         _ => true,
     };
     let is_alias = BucketName::or_alias(&request.bucket).is_ok_and(|name| name.alias().is_some());
-    let tested = |permission: Permission| {
-        policies
-            .iter()
-            .flat_map(move |policy| policy.tested_keys(permission))
-    };
-    let of_history = tested(Permission::ReadHistory).filter(|_| is_alias);
-    let missing = tested(permission).chain(of_history).filter(is_missing);
+    let mut tested = Vec::new();
+    for policy in policies {
+        match permission {
+            Some(permission) => tested.extend(policy.tested_keys(permission)),
+            None => tested.extend(policy.keys_tested_at_creation()),
+        }
+        if is_alias {
+            tested.extend(policy.tested_keys(Permission::ReadHistory));
+        }
+    }
+    let mut sentences = String::new();
+    if !request.plain_http && tested.iter().any(|key| matches!(key, Key::SecureTransport)) {
+        sentences.push_str(ASSUMED_TLS);
+    }
+    let missing = tested.into_iter().filter(is_missing);
     let names = Vec::from_iter(BTreeSet::from_iter(
         missing.map(|key| key.name().trim_end_matches('/')),
     ));
-    (!names.is_empty()).then(|| {
-        format!(
+    if !names.is_empty() {
+        sentences.push_str(&format!(
             " The policy also tests {}, which this check was not given, so a real request can differ.",
             names.join(", ")
-        )
-    })
+        ));
+    }
+    sentences
 }
