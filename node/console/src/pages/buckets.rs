@@ -56,8 +56,10 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                 th scope="row" {
                     @if may_see(&*context.policy, &context.caller, &bucket.name, Some(&bucket.owner)) {
                         a href=(url("browse", &[("bucket", &bucket.name)])) { (bucket.name) }
-                    } @else if context.may::<calls::SetBucketOwner>() {
+                    } @else if context.may::<calls::ListAccess>() {
                         a href=(url("properties", &[("bucket", &bucket.name)])) { (bucket.name) }
+                    } @else if context.may::<calls::ListHistory>() {
+                        a href=(url("history", &[("bucket", &bucket.name)])) { (bucket.name) }
                     } @else { (bucket.name) }
                     (public.badge(&bucket.name))
                     @if reach.only_reads { " " (badge("", "Read only")) }

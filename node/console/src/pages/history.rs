@@ -1,5 +1,6 @@
 //! A bucket's history window and snapshots.
 
+use api_s3::documents::Permission;
 use maud::{Html, html};
 use node_common::human::{bytes, moment, span};
 use node_storage::objects::alias::snapshot_alias;
@@ -23,7 +24,12 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let sees_totals =
         context.may::<calls::ListHistory>() || context.can(Action::List, &context.params.bucket()?, "");
     let changes = Box::pin(super::changes::section(context)).await;
-    let snapshots = snapshots(context, &bucket)?;
+    let live = context.params.bucket()?;
+    let rights = context.store.rights(&live).await?;
+    let may_browse = super::properties::may_browse(context, &live, &rights);
+    // An admin restores from the page of the past, even if a policy denies the listing.
+    let may_open_past = rights.can(Permission::ReadHistory, "") || context.may::<calls::PlanRestore>();
+    let snapshots = snapshots(context, &bucket, may_open_past)?;
     let (protection, when_full) = if record.is_protected {
         ("Protected", "A lack of space refuses writes")
     } else {
@@ -34,7 +40,10 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     } else {
         "The cluster's default"
     };
-    let back = html! { a.button href=(url("browse", &[("bucket", name), ("prefix", prefix)])) { "Browse the present" } };
+    let back = html! {
+        @if may_browse { a.button href=(url("browse", &[("bucket", name), ("prefix", prefix)])) { "Browse the present" } }
+        @else if context.may::<calls::ListAccess>() { a.button href=(url("properties", &[("bucket", name)])) { "Properties" } }
+    };
     let title = format!("History of {name}");
     let content = html! {
         (heading(&title, "Deleted and overwritten objects can be restored within the window, or from a snapshot.", back))
@@ -51,12 +60,14 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         @if let Some(start) = earliest(context, record) {
             (card("Go back in time", html! {
                 p { "The history reaches back to " strong { (moment(start)) } "." }
-                form.filters action="past" {
-                    (hidden("bucket", name))
-                    (hidden("prefix", prefix))
-                    (time::field(&time::format(SystemClock.now().0.max(start))))
-                    button.primary { "Browse" }
-                }
+                @if may_open_past {
+                    form.filters action="past" {
+                        (hidden("bucket", name))
+                        (hidden("prefix", prefix))
+                        (time::field(&time::format(SystemClock.now().0.max(start))))
+                        button.primary { "Browse" }
+                    }
+                } @else { p.hint { "The bucket's owner or an admin can browse it." } }
                 @if context.may::<calls::PlanRestore>() {
                     p { "For an earlier mistake, " a href=(bucket.url("restore-past", &[("prefix", prefix), ("partial", "on")])) { "bring back what is left" } "." }
                 }
@@ -70,14 +81,14 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     Ok(Page::new(title, content))
 }
 
-fn snapshots(context: &ConsoleContext<'_>, bucket: &BucketHistory) -> Result<Html, Problem> {
+fn snapshots(context: &ConsoleContext<'_>, bucket: &BucketHistory, may_open: bool) -> Result<Html, Problem> {
     let mut all = raft_machine::history::snapshots(&context.tables(), bucket.id)?;
     all.sort_by_key(|(_, snapshot)| snapshot.at.time);
     let rows = html! {
         @for (name, snapshot) in all.iter().rev() {
             @let link = bucket.url("past", &[("snapshot", name.as_str()), ("prefix", context.params.get("prefix"))]);
             tr {
-                th scope="row" { a href=(link) { (name.as_str()) } @if snapshot.is_scheduled { (badge("", "Scheduled")) } }
+                th scope="row" { @if may_open { a href=(link) { (name.as_str()) } } @else { (name.as_str()) } @if snapshot.is_scheduled { (badge("", "Scheduled")) } }
                 td { (moment(snapshot.at.time.0)) }
                 td { @if let Some(end) = snapshot.expires { (moment(end.0)) } @else if snapshot.is_scheduled { "By schedule" } @else { "Never" } }
                 td.wrap { code { (snapshot_alias(bucket.id, &bucket.name, name)) } }
