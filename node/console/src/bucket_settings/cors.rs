@@ -51,7 +51,7 @@ fn row(editor: &Editor, index: usize, rule: &CorsFields) -> Html {
             } }
             td { div.controls { @if editor.is_allowed {
                 @if fits_form { (dialog("Change rule", &editor.rule_target("cors-rule", index), fields(rule))) }
-                (destructive("Remove", &editor.rule_target("remove-cors-rule", index), "Websites that rely on this rule can no longer use the bucket."))
+                (destructive("Remove", &editor.rule_target("remove-cors-rule", index), &format!("Websites that rely on the rule for {} can no longer use the bucket.", rule.origins.join(", "))))
             } } }
         }
     }

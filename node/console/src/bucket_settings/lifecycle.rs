@@ -77,7 +77,7 @@ fn row(view: &BucketView<'_>, editor: &Editor, index: usize, stored: &Rule) -> H
                 @if is_plain(&rule.id) && is_plain(&rule.prefix) {
                     (dialog("Change rule", &editor.rule_target("lifecycle-rule", index), form))
                 }
-                (destructive("Remove", &editor.rule_target("remove-lifecycle-rule", index), "This rule then expires nothing more."))
+                (destructive("Remove", &editor.rule_target("remove-lifecycle-rule", index), &format!("The rule “{}” then expires nothing more.", rule.id)))
             } } }
         }
     }

@@ -94,7 +94,7 @@ fn row(editor: &Editor, index: usize, rule: &NotificationRule, granted: &[String
             } }
             td { div.controls { @if editor.is_allowed {
                 @if fits_form { (dialog("Change rule", &editor.rule_target("notification-rule", index), fields(rule, granted))) }
-                (destructive("Remove", &editor.rule_target("remove-notification-rule", index), "If this is the target's last rule, the events that wait for it are discarded."))
+                (destructive("Remove", &editor.rule_target("remove-notification-rule", index), &format!("The rule that sends events to {} is removed. If this is the target's last rule, the events that wait for it are discarded.", rule.target())))
             } } }
         }
     }

@@ -90,10 +90,12 @@ fn public_fields() -> Html {
 
 fn row(context: &ConsoleContext<'_>, editor: &Editor, index: usize, statement: &Value) -> Html {
     let is_deny = statement["Effect"] == "Deny";
+    let sid = statement["Sid"].as_str().map(|sid| format!(" (“{sid}”)"));
+    let title = format!("statement {}{}", index + 1, sid.unwrap_or_default());
     let consequence = if is_deny {
-        "Requests that this statement denies may then be allowed."
+        format!("Requests that {title} denies may then be allowed.")
     } else {
-        "Clients that rely on this statement lose their access."
+        format!("Clients that rely on {title} lose their access.")
     };
     html! {
         tr {
@@ -110,7 +112,7 @@ fn row(context: &ConsoleContext<'_>, editor: &Editor, index: usize, statement: &
                 @for condition in conditions(statement) { div { small { (name(&condition)) } } }
             } }
             td { div.controls { @if editor.is_allowed {
-                (destructive("Remove", &editor.rule_target("remove-statement", index), consequence))
+                (destructive("Remove", &editor.rule_target("remove-statement", index), &consequence))
             } } }
         }
     }

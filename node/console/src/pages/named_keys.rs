@@ -112,7 +112,7 @@ fn grants(context: &ConsoleContext<'_>, key: &NamedKey) -> Html {
             tr {
                 th scope="row" { (name(&context.with_emails(grantee))) }
                 td { (kind) }
-                td { @if may_grant { div.controls { (destructive("Revoke", &target, "Reads and writes that rely on this grant will fail.")) } } }
+                td { @if may_grant { div.controls { (destructive("Revoke", &target, &format!("Reads and writes that rely on the grant to the {kind} {} will fail.", context.with_emails(grantee)))) } } }
             }
         }
     };
