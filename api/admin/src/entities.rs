@@ -2,6 +2,9 @@
 
 use crate::proto::{Entity, EntityChange, EntityGrant, EntityName};
 
+/// The most versions that a policy can have.
+const MAX_VERSIONS: usize = 5;
+
 impl EntityName {
     /// The entity of this kind and name.
     pub fn new(kind: &str, name: &str) -> Self {
@@ -33,6 +36,23 @@ impl EntityChange {
 }
 
 impl Entity {
+    /// The change that makes `text` the current version of this policy. It reuses a version with that text. If the
+    /// policy has the most versions, it deletes the oldest that is not current.
+    pub fn with_text(&self, text: &str) -> EntityChange {
+        EntityChange::new(&self.kind, &self.name, |change| {
+            if let Some(same) = self.documents.iter().find(|version| version.text == text) {
+                change.default_version = Some(same.name.clone());
+                return;
+            }
+            change.new_version = Some(text.to_owned());
+            if self.documents.len() >= MAX_VERSIONS {
+                let mut versions = self.documents.iter().map(|version| version.name.clone());
+                let oldest = versions.find(|version| *version != self.default_version);
+                change.remove_documents.extend(oldest);
+            }
+        })
+    }
+
     /// Its lists that are not empty, each with a title.
     pub fn summary(&self) -> Vec<(&'static str, String)> {
         let places = |write: bool| {

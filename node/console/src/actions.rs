@@ -1,13 +1,14 @@
 //! Dispatches the forms that pages post.
 
+mod entities;
 mod named_keys;
 mod objects;
 mod users;
 
 use api_admin::proto::{
     BackendAction, ChangeBackendRequest, ControlJobRequest, CordonRequest, DeleteAccessKeyRequest,
-    DeleteUserRequest, EntityChange, EntityGrant, EntityName, GetLogLevelRequest, JobAction, LogLevel, Probe,
-    ProbeBackendRequest, RotateBucketKeyRequest, UpdateAccessKeyRequest, UserChange,
+    DeleteUserRequest, GetLogLevelRequest, JobAction, LogLevel, Probe, ProbeBackendRequest,
+    RotateBucketKeyRequest, UpdateAccessKeyRequest, UserChange,
 };
 use maud::{Html, html};
 use node_common::human::bytes;
@@ -16,7 +17,6 @@ use node_storage::jobs::JobId;
 use crate::context::ConsoleContext;
 use crate::done::Done;
 use crate::html::{facts, url};
-use crate::params::Params;
 use crate::problem::Problem;
 use crate::{calls, credentials, history};
 
@@ -130,24 +130,14 @@ pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
                 .await?;
             return Ok(Done::message("User deleted.").then("users".to_owned()));
         }
-        "create-group" => {
-            let change = EntityChange::new("group", &name, |change| change.create = true);
-            context.call::<calls::ChangeEntity>(change).await?;
-            return Ok(Done::message("Group created.").then(url("group", &[("name", &name)])));
-        }
-        "delete-group" => {
-            let group = EntityName::new("group", &name);
-            context.call::<calls::DeleteEntity>(group).await?;
-            return Ok(Done::message("Group deleted.").then("groups".to_owned()));
-        }
-        "edit-rights" => {
-            let fields = ["grant", "revoke", "join", "leave", "attach", "detach"];
-            if fields.iter().all(|field| form.get(field).is_empty()) {
-                return Err(Problem::invalid("Enter a place, group or policy."));
-            }
-            context.call::<calls::ChangeEntity>(rights_change(form)).await?;
-            "Rights saved."
-        }
+        "create-group" => return Box::pin(entities::create_group(context)).await,
+        "delete-group" => return Box::pin(entities::delete_group(context)).await,
+        "add-member" => return Box::pin(entities::add_member(context)).await,
+        "remove-member" => return Box::pin(entities::remove_member(context)).await,
+        "edit-rights" => return Box::pin(entities::edit_rights(context)).await,
+        "create-named-policy" => return Box::pin(entities::create_policy(context)).await,
+        "save-named-policy" => return Box::pin(entities::save_policy(context)).await,
+        "delete-named-policy" => return Box::pin(entities::delete_policy(context)).await,
         "create-key" => return Box::pin(credentials::create_key(context)).await,
         "create-own-key" => return Box::pin(credentials::create_own_key(context)).await,
         "delete-own-key" => return Box::pin(credentials::delete_own_key(context)).await,
@@ -183,19 +173,6 @@ async fn control(context: &ConsoleContext<'_>, job: String, action: JobAction) -
         .call::<calls::ControlJob>(ControlJobRequest { job, action })
         .await?;
     Ok(())
-}
-
-fn rights_change(form: &Params) -> EntityChange {
-    let field = |name: &str| form.has(name).then(|| form.text(name));
-    let grant = field("grant").map(|place| EntityGrant::new(place, form.has("write")));
-    EntityChange::new(form.get("kind"), form.get("name"), |change| {
-        change.grant.extend(grant);
-        change.revoke.extend(field("revoke"));
-        change.join.extend(field("join"));
-        change.leave.extend(field("leave"));
-        change.attach.extend(field("attach"));
-        change.detach.extend(field("detach"));
-    })
 }
 
 fn show_probe(backend: &str, probe: &Probe) -> Html {

@@ -10,6 +10,7 @@ const EXEMPT: &[&str] = &[
     // They add or remove one item, and keep the others.
     "add-backend invite-node revoke-invitation create-bucket delete-bucket create-snapshot",
     "create-group create-user create-key delete-key create-own-key delete-own-key",
+    "add-member remove-member create-named-policy",
     "create-named-key grant-named-key destroy-named-key cancel-key-destruction",
     // They name one of two states. If the other is no longer current, the form changes nothing.
     "cordon drain pause-job resume-job versioning legal-hold enable-named-key disable-named-key",

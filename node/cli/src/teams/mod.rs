@@ -13,8 +13,6 @@ use tonic::Code;
 
 use crate::{AdminError, OutputFormat};
 
-const MAX_VERSIONS: usize = 5;
-
 #[derive(Subcommand)]
 pub(crate) enum TeamsCommand {
     /// Let a user or group read, or read and write, objects. It cannot change settings or publish objects.
@@ -221,22 +219,12 @@ impl PoliciesCommand {
 
 /// The change that makes `text` the current version of a policy.
 async fn new_version(entities: &mut Entities, name: &str, text: &str) -> Result<EntityChange, AdminError> {
-    let mut change = EntityChange::new("policy", name, |change| {
-        change.new_version = Some(text.to_owned());
-    });
     match entities.get("policy", name).await {
-        Err(status) if status.code() == Code::NotFound => change.create = true,
-        Err(status) => return Err(status.into()),
-        Ok(old) => {
-            if let Some(same) = old.documents.iter().find(|version| version.text == text) {
-                change.new_version = None;
-                change.default_version = Some(same.name.clone());
-            } else if old.documents.len() >= MAX_VERSIONS {
-                let mut versions = old.documents.iter().map(|version| version.name.clone());
-                let oldest = versions.find(|version| *version != old.default_version);
-                change.remove_documents.extend(oldest);
-            }
-        }
+        Ok(old) => Ok(old.with_text(text)),
+        Err(status) if status.code() == Code::NotFound => Ok(EntityChange::new("policy", name, |change| {
+            change.create = true;
+            change.new_version = Some(text.to_owned());
+        })),
+        Err(status) => Err(status.into()),
     }
-    Ok(change)
 }

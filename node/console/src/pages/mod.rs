@@ -20,6 +20,7 @@ mod named_keys;
 mod object;
 mod overview;
 mod past;
+mod policies;
 mod properties;
 mod reach;
 mod replication;
@@ -98,6 +99,8 @@ pub(crate) async fn render(context: &ConsoleContext<'_>, path: &str) -> Reply {
         "user" => ("users", users::one(context).await),
         "groups" => ("users", Box::pin(groups::list(context)).await),
         "group" => ("users", Box::pin(groups::one(context)).await),
+        "policies" => ("users", Box::pin(policies::list(context)).await),
+        "policy" => ("users", Box::pin(policies::one(context)).await),
         "roles" => (path, Box::pin(roles::page(context)).await),
         "account" => (path, Box::pin(account::page(context)).await),
         "encryption" => (path, encryption::page(context).await),

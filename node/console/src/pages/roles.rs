@@ -6,6 +6,7 @@ use node_config::{AllowedBuckets, BucketCreation, IssuerSettings, RoleSettings};
 use node_identity::grants::oidc_settings;
 use raft_types::records::AdminRole;
 
+use super::groups;
 use crate::bucket_settings::PublicBuckets;
 use crate::calls;
 use crate::context::ConsoleContext;
@@ -98,7 +99,7 @@ fn rights(role: &RoleSettings, public: &PublicBuckets) -> Html {
     html! {
         div {
             @if has_all { "all" } @else { (public.list_or(&buckets(role), "own only")) }
-            @if !role.groups.is_empty() { br; small { "And those of the groups " (name(&role.groups.join(", "))) } }
+            @if !role.groups.is_empty() { br; small { "And those of the groups " @for (index, group) in role.groups.iter().enumerate() { @if index > 0 { ", " } (groups::link("group", group)) } } }
             @if !actions.is_empty() { br; small { "Only " (actions.join(", ")) } }
             @if !role.scope.scopes.is_empty() { br; small { "Only in " (name(&role.scope.scopes.join(", "))) } }
             @if role.creation == BucketCreation::Allowed { br; small { "May create buckets" } }

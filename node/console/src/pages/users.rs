@@ -85,7 +85,7 @@ pub(super) async fn list(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         .collect();
     let public = PublicBuckets::named(context, names).await;
     let fields = html! { (input("Name", "name", "", "Letters, digits and +.@_-")) (settings(context, &User::default())) };
-    let create = html! { a.button href="groups" { "Groups" } @if context.may::<calls::CreateUser>() { (dialog("Create user", "create-user", fields)) } };
+    let create = html! { a.button href="groups" { "Groups" } a.button href="policies" { "Policies" } @if context.may::<calls::CreateUser>() { (dialog("Create user", "create-user", fields)) } };
     let rows = html! {
         @for listed in &users {
             @let user = &listed.user;
@@ -160,7 +160,7 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
         if !entity.summary().is_empty() {
             no_buckets = "See Rights";
         }
-        groups::rights(context, &entity)
+        Box::pin(groups::rights(context, &entity)).await?
     };
     let reachable = reach::of_user(context, &user.name).await;
     let seen = digest(editable_state(&user));

@@ -40,7 +40,8 @@ exempt:
     ui/backends, ui/users, ui/user, ui/encryption, ui/jobs, ui/settings, ui/logs, ui/probe, ui/cordon, ui/drain,
     ui/run-job, ui/pause-job, ui/resume-job, ui/rotate-bucket-key, ui/log-level, ui/create-user, ui/edit-user,
     ui/set-alerts, ui/test-alerts, ui/remove-alerts,
-    ui/groups, ui/group, ui/create-group, ui/delete-group, ui/edit-rights,
+    ui/groups, ui/group, ui/create-group, ui/delete-group, ui/edit-rights, ui/add-member, ui/remove-member,
+    ui/policies, ui/policy, ui/create-named-policy, ui/save-named-policy, ui/delete-named-policy,
     ui/enable-user, ui/delete-user, ui/create-key, ui/rotate-key, ui/enable-key, ui/delete-key, ui/roles, ui/explain,
     ui/transfers, ui/skipped, ui/add-backend, ui/invite-node, ui/revoke-invitation, ui/bucket-owner, ui/bucket-quota, ui/create-snapshot,
     ui/backend, ui/edit-backend, ui/changes, ui/restore-past, ui/plan-restore, ui/restore-step]

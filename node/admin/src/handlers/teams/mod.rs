@@ -145,5 +145,20 @@ fn kind_named(name: &str) -> Result<EntityKind, Error> {
 
 /// What the forms for an entity show, as a text whose revision a save names.
 pub fn editable_rights(entity: &Entity) -> String {
-    serde_json::json!([entity.created_ms, entity.groups, entity.attached, entity.grants]).to_string()
+    // A document's time changes with its text.
+    let documents = Vec::from_iter(
+        entity
+            .documents
+            .iter()
+            .map(|document| (&document.name, document.created_ms)),
+    );
+    serde_json::json!([
+        entity.created_ms,
+        entity.groups,
+        entity.attached,
+        entity.grants,
+        documents,
+        entity.default_version
+    ])
+    .to_string()
 }
