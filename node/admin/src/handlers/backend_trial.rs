@@ -12,7 +12,7 @@ use node_backend::identity::Found;
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::open::{found_on, open};
 use node_cluster::attachment::trial::{
-    TrialOutcome, bucket_in_endpoint, likely_cause, try_listing, try_writing,
+    TrialOutcome, bucket_in_endpoint, explain_failure, try_listing, try_writing,
 };
 use node_cluster::enrollment::directory::Directory;
 use node_cluster::enrollment::disks::label;
@@ -187,13 +187,13 @@ impl AdminService {
                     BackendKind::S3(options) => bucket_in_endpoint(options),
                     _ => None,
                 };
-                cause.unwrap_or_else(|| "its data is not there".to_owned())
+                cause.unwrap_or_else(|| "its data is not there; check its location".to_owned())
             }
             (Ok(Err(error)), _) => explain(backend, &error),
             (Err(_), _) => "it does not respond".to_owned(),
         };
         Err(Error::Refused(format!(
-            "nothing was changed, because backend {name} fails with the new settings; check its location and credentials: {why}"
+            "nothing was changed, because backend {name} fails with the new settings: {why}"
         )))
     }
 
@@ -312,12 +312,9 @@ impl AdminService {
 
 /// The provider's response, after the likely cause if one is known.
 fn explain(backend: &BackendSettings, error: &AttachError) -> String {
-    let AttachError::Backend { source, .. } = error else {
-        return chain(error);
-    };
-    match likely_cause(&backend.kind, source) {
-        Some(cause) => format!("{cause} ({})", chain(source)),
-        None => chain(source),
+    match error {
+        AttachError::Backend { source, .. } => explain_failure(&backend.kind, source),
+        error => chain(error),
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests whether a location and its credentials allow every request that a backend needs.
 
+use std::error::Error as _;
+
 use bytes::Bytes;
 use node_backend::s3::{Addressing, ProviderResponse, S3Options};
 use node_backend::{
@@ -88,8 +90,38 @@ async fn find(backend: &dyn Backend, folder: &KeyPrefix, key: &BackendKey) -> Re
     Ok(())
 }
 
+/// Separates the cause in [`explain_failure`] from the error that shows it.
+pub const DETAILS: &str = " (details: ";
+
+/// Describes a failed trial. The cause and the setting to correct come first, if they are known.
+pub fn explain_failure(kind: &BackendKind, error: &Error) -> String {
+    let details = node_common::chain(error);
+    let Some(cause) = likely_cause(kind, error).or_else(|| reported_cause(kind, error)) else {
+        return details;
+    };
+    format!("{cause}{DETAILS}{details})")
+}
+
+/// The cause that the provider or the connection has reported.
+fn reported_cause(kind: &BackendKind, error: &Error) -> Option<String> {
+    if let Some(response) = ProviderResponse::of(error) {
+        let advice = match response.advice() {
+            None => "check `access_key_id`, `secret_access_key` and the key's permissions",
+            // The advice for an unknown code refers to the log, which does not record a trial.
+            Some(advice) if !node_common::chain(error).contains(advice) => return None,
+            Some(advice) => advice,
+        };
+        return Some(format!("{advice}; the provider returned {response}"));
+    }
+    if !kind.is_provider() || !error.is_unsent() || error.budget_refusal().is_some() {
+        return None;
+    }
+    let innermost = std::iter::successors(error.source(), |&cause| cause.source()).last()?;
+    Some(format!("cannot connect to `endpoint`: {innermost}"))
+}
+
 /// The setting that probably causes `error`, where the provider's response does not show it.
-pub fn likely_cause(kind: &BackendKind, error: &Error) -> Option<String> {
+fn likely_cause(kind: &BackendKind, error: &Error) -> Option<String> {
     let BackendKind::S3(options) = kind else {
         return None;
     };
@@ -98,6 +130,10 @@ pub fn likely_cause(kind: &BackendKind, error: &Error) -> Option<String> {
     }
     if let Some(cause) = bucket_in_endpoint(options) {
         return Some(cause);
+    }
+    // rustls reports this if the first byte of the response starts no TLS record.
+    if error.is_unsent() && node_common::chain(error).contains("InvalidContentType") {
+        return Some("this port does not use TLS; correct the port in `endpoint`, or use http://".to_owned());
     }
     let host = options.endpoint.host();
     // The SDK uses path style for an IP address in any case.
@@ -202,6 +238,26 @@ mod tests {
         let (outcome, left) = trial(Operation::Delete, denied()).await;
         assert!(matches!(outcome, Ok(TrialOutcome::NotDeleted(_))), "{outcome:?}");
         assert_eq!(left, 1);
+    }
+
+    #[test]
+    fn failed_connection_starts_with_its_cause() {
+        let settings = "backends: [{name: cloud, endpoint: 'https://127.0.0.1:9000', bucket: store}]";
+        let settings = ClusterSettings::read(settings).unwrap();
+        for (source, expected) in [
+            (
+                "received corrupt message of type InvalidContentType",
+                "this port does not use TLS;",
+            ),
+            (
+                "connection refused",
+                "cannot connect to `endpoint`: connection refused (details: ",
+            ),
+        ] {
+            let error = Error::new(ErrorKind::Unavailable, Operation::Get, &Arc::new(name()));
+            let text = explain_failure(&settings.backends[0].kind, &error.with_source(source).unsent());
+            assert!(text.starts_with(expected), "{text}");
+        }
     }
 
     #[test]
