@@ -4,7 +4,7 @@ pub(crate) mod access_review;
 pub(crate) mod accounts;
 mod alerts;
 pub(crate) mod backend_changes;
-pub(crate) mod backend_edits;
+pub mod backend_edits;
 pub(crate) mod backend_trial;
 pub(crate) mod backends;
 pub(crate) mod backups;

@@ -8,11 +8,16 @@ use api_admin::proto::{BackendEdit, BackendSelection};
 use node_config::FileSource;
 use node_storage::testing::{Options, World, bytes};
 use raft_machine::queries;
+use raft_types::Command;
+use raft_types::commands::DrainBackend;
+use raft_types::records::DrainGoal;
 use serde_json::json;
 
 use super::users::request;
 use super::{admin_service, file};
 use crate::Administrator;
+use crate::base::service::Seen;
+use crate::handlers::backend_edits::shown_entry;
 
 const BACKENDS: &str = "
 backends:
@@ -94,6 +99,55 @@ async fn add_tries_the_location_and_creates_the_record() {
         .await
         .unwrap_err();
     assert!(again.message().contains("backends set nas"), "{again}");
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn drained_backend_is_not_named_as_a_target() {
+    let (world, admin) = cluster(true).await;
+    let drain = Command::DrainBackend(DrainBackend {
+        backend: world.backends[1].id,
+        goal: DrainGoal::Empty,
+        keep: 1,
+    });
+    world.metadata.execute(drain).await.unwrap();
+    let all = BackendSelection {
+        all: true,
+        dry_run: true,
+        ..BackendSelection::default()
+    };
+    let selected = admin.use_backends(request(all)).await.unwrap().into_inner();
+    assert_eq!(selected.backends, ["memory-1"]);
+
+    let folder = tempfile::tempdir().unwrap();
+    let added = admin
+        .add_backend(request(directory(folder.path())))
+        .await
+        .unwrap();
+    let purpose = added.into_inner().purpose;
+    assert!(purpose.contains("backends: memory-1, nas."), "{purpose}");
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn form_is_outdated_only_by_a_change_to_its_backend() {
+    let (world, admin) = cluster(true).await;
+    let shown = admin.service().unwrap().settings().await.unwrap().yaml;
+    let entry = shown_entry(&shown, "memory-1").unwrap();
+    let seen = Seen(Some(queries::revision_of(entry.to_string())));
+    let from_form = |items: &str| {
+        let mut request = request(edit("memory-1", items));
+        request.extensions_mut().insert(seen);
+        request
+    };
+    let other = edit("memory-2", "quota_bytes=1GiB");
+    admin.update_backend(request(other)).await.unwrap();
+    admin.update_backend(from_form("quota_bytes=2GiB")).await.unwrap();
+    let refused = admin
+        .update_backend(from_form("quota_bytes=3GiB"))
+        .await
+        .unwrap_err();
+    assert!(refused.message().contains(Seen::STALE), "{refused}");
     world.shutdown().await;
 }
 

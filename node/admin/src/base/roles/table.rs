@@ -288,7 +288,8 @@ impl Permission {
     pub(crate) const SHORTEN_WINDOW: Self =
         Self::new("shortening history.window", AdminRole::Admin, KeyAccess::Never);
 
-    pub(crate) fn for_backend(action: BackendAction) -> Self {
+    /// The permission to change the state of a backend. Only an admin may remove one.
+    pub fn for_backend(action: BackendAction) -> Self {
         match action {
             BackendAction::Attach | BackendAction::Drain | BackendAction::Cancel => {
                 AdminCall::ChangeBackend.permission()

@@ -5,6 +5,7 @@ mod initial_factor;
 mod report;
 mod selection;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api_admin::proto::backends_server::Backends;
@@ -16,7 +17,10 @@ use node_cluster::warnings;
 use node_common::{audit, chain};
 use node_config::{BackendSettings, ClusterSettings};
 use node_storage::replicas::was_removed;
+use raft_machine::queries;
 use raft_types::BackendName;
+use raft_types::records::BackendState;
+use serde_json::Value as Json;
 use tonic::{Request, Response, Status};
 
 use crate::base::administrator::Administrator;
@@ -76,6 +80,19 @@ fn listed<'a>(settings: &'a ClusterSettings, name: &BackendName) -> Result<&'a B
     })
 }
 
+/// A backend's entry in the settings as they are shown, or null. A form that edits the backend names its revision.
+///
+/// # Errors
+/// `shown` is not YAML.
+pub fn shown_entry(shown: &str, name: &str) -> Result<Json, Error> {
+    let settings: Json = yaml_serde::from_str(shown).map_err(|error| Error::Internal(error.to_string()))?;
+    let mut entries = settings["backends"].as_array().into_iter().flatten();
+    Ok(entries
+        .find(|entry| entry["name"] == name)
+        .cloned()
+        .unwrap_or_default())
+}
+
 impl AdminService {
     async fn edit_backend(
         &self,
@@ -89,7 +106,10 @@ impl AdminService {
         let old = self.agreement.open(&present).map_err(refused)?;
         self.check_backend_name(&old, &name, kind)?;
         if kind == EditKind::Update {
-            seen.check(present.revision.to_string())?;
+            let shown = old
+                .shown()
+                .map_err(|problems| Error::Internal(problems.to_string()))?;
+            seen.check(shown_entry(&shown, name.as_str())?.to_string())?;
         }
         let requested = document::edited(&old, edit, kind)?;
         let is_managed = self.config.lock().cluster.file.is_managed();
@@ -104,7 +124,11 @@ impl AdminService {
         let changes = old
             .changes_to(&new)
             .map_err(|problems| Error::Internal(problems.to_string()))?;
-        let mut edited = report::describe(&new, backend, &changes);
+        let mut retired = self.retired_backends()?;
+        if kind == EditKind::Add {
+            retired.remove(&name);
+        }
+        let mut edited = report::describe(&new, backend, &changes, &retired);
         edited.second_replica_bytes = bytes_to_copy;
         edited.resets_usage = kind == EditKind::Update && self.resets_usage(&old, &new, &name);
         if !is_managed {
@@ -154,6 +178,19 @@ impl AdminService {
         }
         edited.applied = true;
         Ok(edited)
+    }
+
+    /// The backends that are draining or removed. The settings may still list them, but they get no new objects.
+    fn retired_backends(&self) -> Result<BTreeSet<BackendName>, Error> {
+        let mut retired = BTreeSet::new();
+        // A name can be used again, and its last record counts.
+        for (_, row) in queries::backends(&self.metadata.local())? {
+            match row.state {
+                BackendState::Draining | BackendState::Removed => retired.insert(row.name),
+                BackendState::Attaching | BackendState::Active => retired.remove(&row.name),
+            };
+        }
+        Ok(retired)
     }
 
     /// The entry of a removed backend can be replaced, but not changed.

@@ -1,5 +1,7 @@
 //! Describes an edited backend to the admin.
 
+use std::collections::BTreeSet;
+
 use api_admin::proto::{BackendLimit, ChangedSetting, EditedBackend};
 use node_cluster::settings::is_disk;
 use node_config::{BackendSettings, ClusterSettings, SettingChange};
@@ -13,11 +15,12 @@ pub(super) fn describe(
     new: &ClusterSettings,
     backend: &BackendSettings,
     changes: &[SettingChange],
+    retired: &BTreeSet<BackendName>,
 ) -> EditedBackend {
     let mut edited = EditedBackend {
         backend: backend.name.to_string(),
         limits: limits(new, backend),
-        purpose: purpose(new, backend),
+        purpose: purpose(new, backend, retired),
         ..EditedBackend::default()
     };
     for change in changes {
@@ -50,7 +53,7 @@ fn limits(settings: &ClusterSettings, backend: &BackendSettings) -> Vec<BackendL
     limits
 }
 
-fn purpose(settings: &ClusterSettings, backend: &BackendSettings) -> String {
+fn purpose(settings: &ClusterSettings, backend: &BackendSettings, retired: &BTreeSet<BackendName>) -> String {
     let name = &backend.name;
     if settings.offsite.as_ref() == Some(name) {
         return format!("Backend {name} gets an off-site copy of every object, in addition to its replicas.");
@@ -65,7 +68,11 @@ fn purpose(settings: &ClusterSettings, backend: &BackendSettings) -> String {
             "Backend {name} is not in the class STANDARD; `holdfast admin backends use` chooses its backends."
         );
     }
-    let used = settings.backends.iter().filter(in_standard);
+    let used = settings
+        .backends
+        .iter()
+        .filter(in_standard)
+        .filter(|other| !retired.contains(&other.name));
     let names = Vec::from_iter(used.clone().map(|other| other.name.as_str())).join(", ");
     let shared = format!("New objects go to these backends: {names}.");
     if is_disk(backend) || !used.clone().any(is_disk) {

@@ -59,7 +59,11 @@ impl AdminService {
         selected.replication_factor = own_factor.unwrap_or(new.replication.factor);
         self.check_quotas(&new, &names, selected.replication_factor)
             .await?;
-        selected.backends = used(&new, &names).into_iter().map(ToString::to_string).collect();
+        let retired = self.retired_backends()?;
+        let targets = used(&new, &names)
+            .into_iter()
+            .filter(|name| !retired.contains(*name));
+        selected.backends = targets.map(ToString::to_string).collect();
         selected.still_on_disks = still_on_disks(&new, &names);
         selected.preview = Some(match self.redundancy_effect(&old, &new, None).await?.moves {
             Some(moves) => moves,
