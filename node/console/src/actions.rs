@@ -67,6 +67,10 @@ pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
         }
         "add-backend" => return Box::pin(crate::backend_forms::add(context)).await,
         "edit-backend" => return Box::pin(crate::backend_forms::save(context)).await,
+        "preview-backends" => return Box::pin(crate::pages::placement::preview(context)).await,
+        "use-backends" => return Box::pin(crate::pages::placement::apply(context)).await,
+        "remove-backend" => return Box::pin(crate::backend_forms::removal::remove(context)).await,
+        "forget-backend" => return Box::pin(crate::backend_forms::removal::forget(context)).await,
         "cache-size" => return Box::pin(crate::pages::cache::save_size(context)).await,
         "set-alerts" => return Box::pin(crate::alerts::set(context)).await,
         "test-alerts" => return Box::pin(crate::alerts::test(context)).await,

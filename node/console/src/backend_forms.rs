@@ -1,10 +1,15 @@
 //! The forms that add and change a backend, through the calls of `holdfast admin backends add` and `set`.
 
+mod refusals;
+pub(crate) mod removal;
+
 use api_admin::proto::{BackendEdit, EditedBackend, GetSettingsRequest};
 use maud::{Html, html};
+use node_admin::handlers::backend_edits::shown_entry;
 use node_common::human::bytes;
 use node_config::parse_size;
 use raft_machine::queries;
+use raft_types::BackendName;
 use serde_json::Value;
 
 use crate::calls;
@@ -18,7 +23,7 @@ use crate::problem::Problem;
 
 const UNMANAGED: &str =
     "To add or change a backend, edit `backends` in every node's configuration file, and reload.";
-const NEW_KIT: &str = "Write a new recovery kit, because a restore needs the current backends and their keys: \
+pub(crate) const NEW_KIT: &str = "Write a new recovery kit, because a restore needs the current backends and their keys: \
                        `holdfast admin backups recovery-kit FILE`.";
 
 const TYPES: [(&str, &str, &str); 2] = [
@@ -55,34 +60,77 @@ const PATH_STYLES: [(&str, &str); 3] = [
 struct Field {
     name: &'static str,
     key: &'static str,
+    kind: Kind,
     label: &'static str,
     hint: &'static str,
 }
 
-const fn field(name: &'static str, key: &'static str, label: &'static str, hint: &'static str) -> Field {
+#[derive(Clone, Copy)]
+enum Kind {
+    Size,
+    Count,
+    Price,
+    Text,
+}
+
+impl Kind {
+    /// The value in the syntax of the settings.
+    fn read(self, form: &Params, name: &str) -> String {
+        match self {
+            Self::Size | Self::Count => form.number(name),
+            Self::Price => form.price(name),
+            Self::Text => form.text(name),
+        }
+    }
+
+    /// The settings check this too, but their errors name a request limit only by its position in a list.
+    fn check(self, value: &str) -> Result<(), &'static str> {
+        match self {
+            Self::Size => parse_size(value).map(drop),
+            Self::Count if value.parse::<u64>().is_err() => Err("enter a whole number."),
+            Self::Price if value.parse::<f64>().is_err() => Err("enter a number such as 0.02."),
+            Self::Count | Self::Price | Self::Text => Ok(()),
+        }
+    }
+}
+
+const fn field(
+    name: &'static str,
+    key: &'static str,
+    kind: Kind,
+    label: &'static str,
+    hint: &'static str,
+) -> Field {
     Field {
         name,
         key,
+        kind,
         label,
         hint,
     }
 }
 
-const QUOTA: Field = field("quota", "quota_bytes", "Quota", "Optional, such as 500GiB.");
+const QUOTA: Field = field(
+    "quota",
+    "quota_bytes",
+    Kind::Size,
+    "Quota",
+    "Optional, such as 500GiB.",
+);
 #[rustfmt::skip]
 const BUDGETS: [Field; 12] = [
-    field("egress_limit", "egress_byte_limit", "Egress per month", "Such as 100GiB."),
-    field("ingress_limit", "ingress_byte_limit", "Ingress per month", ""),
-    field("class_a_limit", "request_limits.class_a", "Class A requests per month", "Usually writes and listings."),
-    field("class_b_limit", "request_limits.class_b", "Class B requests per month", "Usually reads."),
-    field("class_c_limit", "request_limits.class_c", "Class C requests per month", "Listings at Backblaze B2."),
-    field("request_limit", "api_request_limit", "All requests per month", ""),
-    field("billing_day", "billing_day", "Billing day", "Defaults to 1."),
-    field("billing_timezone", "billing_timezone", "Billing time zone", "Defaults to UTC."),
-    field("storage_price", "price.storage_gb", "Price per GiB stored", "For a month."),
-    field("egress_price", "price.egress_gb", "Price per GiB read", ""),
-    field("class_a_price", "price.class_a_million", "Price per million class A", ""),
-    field("class_b_price", "price.class_b_million", "Price per million class B", ""),
+    field("egress_limit", "egress_byte_limit", Kind::Size, "Egress per month", "Such as 100GiB."),
+    field("ingress_limit", "ingress_byte_limit", Kind::Size, "Ingress per month", ""),
+    field("class_a_limit", "request_limits.class_a", Kind::Count, "Class A requests per month", "Usually writes and listings."),
+    field("class_b_limit", "request_limits.class_b", Kind::Count, "Class B requests per month", "Usually reads."),
+    field("class_c_limit", "request_limits.class_c", Kind::Count, "Class C requests per month", "Listings at Backblaze B2."),
+    field("request_limit", "api_request_limit", Kind::Count, "All requests per month", ""),
+    field("storage_price", "price.storage_gb", Kind::Price, "Price per GiB stored", "For a month."),
+    field("egress_price", "price.egress_gb", Kind::Price, "Price per GiB read", ""),
+    field("class_a_price", "price.class_a_million", Kind::Price, "Price per million class A", ""),
+    field("class_b_price", "price.class_b_million", Kind::Price, "Price per million class B", ""),
+    field("billing_day", "billing_day", Kind::Count, "Billing day", "Defaults to 1."),
+    field("billing_timezone", "billing_timezone", Kind::Text, "Billing time zone", "Defaults to UTC."),
 ];
 /// The fields of a provider that have the names of their keys.
 const CONNECTION: [&str; 7] = [
@@ -95,6 +143,11 @@ const CONNECTION: [&str; 7] = [
     SECRET,
 ];
 const SECRET: &str = "secret_access_key";
+const ACCEPT_RESET: &str = "Let a new billing day reset this month's usage";
+
+fn limit_fields() -> impl Iterator<Item = &'static Field> {
+    [&QUOTA].into_iter().chain(&BUDGETS)
+}
 
 fn is_managed(context: &ConsoleContext<'_>) -> Result<bool, Problem> {
     Ok(context
@@ -162,6 +215,7 @@ pub(crate) fn add_dialog(context: &ConsoleContext<'_>) -> Result<Html, Problem> 
         .collect();
     let provider = html! {
         (connection_inputs(&Value::Null, ""))
+        (input("Prefix", "prefix", "", "Optional. A folder in the bucket, if the bucket has other uses. It cannot be changed later."))
         (checkbox("Use path-style addresses", "force_path_style", false))
         (checkbox("Keep only an off-site copy of every object there", "offsite", false))
         details { summary { "Budgets and prices" } div.fields { (budget_inputs(&Value::Null)) } }
@@ -188,31 +242,32 @@ pub(crate) fn edit_link(context: &ConsoleContext<'_>, name: &str) -> Html {
     html! { @if is_shown { a.button href=(url("backend", &[("name", name)])) { "Edit" } } }
 }
 
-/// The revision of the settings, and the redacted entry of the backend that the request names.
-async fn shown_entry(context: &ConsoleContext<'_>) -> Result<(u64, Value), Problem> {
+/// The redacted entry of the backend that the request names.
+async fn requested_entry(context: &ConsoleContext<'_>) -> Result<Value, Problem> {
     context.require::<calls::UpdateBackend>()?;
     if !is_managed(context)? {
         return Err(Problem::invalid(UNMANAGED));
     }
     let shown = context.call::<calls::GetSettings>(GetSettingsRequest {}).await?;
-    let settings: Value = yaml_serde::from_str(&shown.yaml).map_err(Problem::internal)?;
-    let mut entries = settings["backends"].as_array().into_iter().flatten();
-    let entry = entries.find(|entry| entry["name"] == context.params.get("name"));
-    let entry =
-        entry.ok_or_else(|| Problem::new(http::StatusCode::NOT_FOUND, "There is no such backend."))?;
-    Ok((shown.revision, entry.clone()))
+    match shown_entry(&shown.yaml, context.params.get("name"))? {
+        Value::Null => Err(Problem::new(
+            http::StatusCode::NOT_FOUND,
+            "There is no such backend.",
+        )),
+        entry => Ok(entry),
+    }
 }
 
 pub(crate) async fn edit_page(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
-    let (revision, entry) = shown_entry(context).await?;
+    let entry = requested_entry(context).await?;
     let name = context.params.get("name");
     let fields = html! {
-        (hidden("seen", &digest(revision.to_string())))
+        (hidden("seen", &digest(entry.to_string())))
         (text_input(&QUOTA, &entry))
         (budget_inputs(&entry))
-        (checkbox("Let a new billing day reset this month's usage", "accept_usage_reset", false))
+        (checkbox(ACCEPT_RESET, "accept_usage_reset", false))
         @if !entry["endpoint"].is_null() {
-            (connection_inputs(&entry, "Leave it empty to keep the current one."))
+            (connection_inputs(&entry, "Needed only for a new access key or a new secret."))
             (select("Addresses", "force_path_style", &current(&entry, "force_path_style"), &PATH_STYLES))
         }
     };
@@ -229,12 +284,19 @@ pub(crate) async fn add(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
     if !is_managed(context)? {
         return Err(Problem::invalid(UNMANAGED));
     }
-    let added = context
-        .call::<calls::AddBackend>(addition(&context.params)?)
-        .await?;
+    let form = &context.params;
+    let added = context.call::<calls::AddBackend>(addition(form)?).await;
+    let added = added.map_err(|problem| refusals::reword(form, problem))?;
+    // The rest names the command that the page has a control for.
+    let purpose = added
+        .purpose
+        .split(". ")
+        .flat_map(|sentence| sentence.split("; "))
+        .next();
     Ok(Done::details(html! {
         h2 { "Backend added" }
-        p { "It becomes active once every node can reach it. " (prose(&added.purpose)) }
+        p { "It becomes active once every node can reach it. " (purpose.unwrap_or_default().trim_end_matches('.')) "." }
+        @if !form.has("offsite") { p { "To store objects only on some backends, such as your providers, click “Choose backends”." } }
         @if let Some(size) = added.second_replica_bytes {
             p { "Objects now get two replicas, so " (bytes(size)) " are copied to it." }
         }
@@ -244,16 +306,20 @@ pub(crate) async fn add(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
 }
 
 pub(crate) async fn save(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
-    let (_, entry) = shown_entry(context).await?;
+    let entry = requested_entry(context).await?;
+    // The service checks this too, but an outdated form would first be blamed for the other change.
+    context.params.seen().check(entry.to_string())?;
     let edit = difference(&context.params, &entry)?;
     let is_connection = |item: &String| CONNECTION.contains(&item.split('=').next().unwrap_or_default());
     let outdates_kit = edit.set.iter().chain(&edit.unset).any(is_connection);
-    let saved = context.call::<calls::UpdateBackend>(edit).await?;
+    let saved = context.call::<calls::UpdateBackend>(edit).await;
+    let saved = saved.map_err(|problem| refusals::reword(&context.params, problem))?;
     if !saved.applied {
-        return Err(Problem::invalid(
-            "Invalid billing_day: this moves today into another billing month, so the budgets would no longer count \
-             the usage so far. Tick the box below to allow that.",
-        ));
+        let why = format!(
+            "this moves today into another billing month, so the budgets would no longer count the usage so far. To \
+             allow that, tick “{ACCEPT_RESET}”."
+        );
+        return Err(Problem::field("billing_day", why));
     }
     Ok(Done::details(html! {
         h2 { "Backend saved" }
@@ -266,7 +332,7 @@ fn limits(edited: &EditedBackend) -> Html {
     html! {
         @if edited.limits.is_empty() { p { "It has no quota and no budget." } } @else {
             dl { @for limit in &edited.limits {
-                dt { code { (limit.key) } }
+                dt { (limit_fields().find(|field| field.key == limit.key).map_or(limit.key.as_str(), |field| field.label)) }
                 dd {
                     @if limit.unit == "bytes" { (bytes(limit.amount)) " (" (count(limit.amount)) " bytes)" }
                     @else { (count(limit.amount)) " " (limit.unit) }
@@ -282,18 +348,25 @@ fn addition(form: &Params) -> Result<BackendEdit, Problem> {
     let required: &[&str] = match kind {
         "s3" => &["name", "endpoint", "bucket", "access_key_id", SECRET],
         "node" => &["name", "node", "path"],
-        _ => return Err(Problem::invalid("Invalid type: choose a bucket or a disk.")),
+        _ => return Err(Problem::field("type", "choose a bucket or a disk.")),
     };
-    if let Some(key) = required.iter().find(|key| form.get(key).trim().is_empty()) {
-        return Err(Problem::invalid(format!("Invalid {key}: enter a value.")));
+    for name in required {
+        form.required(name)?;
     }
+    BackendName::new(form.get("name")).map_err(|error| Problem::field("name", error))?;
     let mut edit = difference(form, &Value::Null)?;
     edit.set.push(format!("type={kind}"));
     edit.keep_factor = form.has("keep_factor");
     if kind == "node" {
         edit.set
-            .extend(["node", "path"].map(|key| format!("{key}={}", form.get(key).trim())));
-    } else if form.has("offsite") {
+            .extend(["node", "path"].map(|key| format!("{key}={}", form.get(key))));
+        return Ok(edit);
+    }
+    let prefix = form.typed_prefix("prefix").trim_end_matches('/');
+    if !prefix.is_empty() {
+        edit.set.push(format!("prefix={prefix}"));
+    }
+    if form.has("offsite") {
         edit.set.push("offsite=true".to_owned());
     }
     Ok(edit)
@@ -301,27 +374,29 @@ fn addition(form: &Params) -> Result<BackendEdit, Problem> {
 
 /// The fields that differ from `entry`. A key without a field stays as it is, and so does a redacted value.
 fn difference(form: &Params, entry: &Value) -> Result<BackendEdit, Problem> {
-    // Parsed here only so that the error marks the field.
-    form.parsed(QUOTA.name, parse_size)?;
     let mut edit = BackendEdit {
-        name: form.get("name").trim().to_owned(),
+        name: form.text("name"),
         accept_usage_reset: form.has("accept_usage_reset"),
         ..BackendEdit::default()
     };
-    let limits = [&QUOTA]
-        .into_iter()
-        .chain(&BUDGETS)
-        .map(|field| (field.name, field.key));
-    let fields = limits.chain(CONNECTION.map(|key| (key, key)));
-    for (name, key) in fields.filter(|(name, _)| form.has(name)) {
-        match form.get(name).trim() {
+    let limits = limit_fields().map(|field| (field.name, field.key, field.kind));
+    let fields = limits.chain(CONNECTION.map(|key| (key, key, Kind::Text)));
+    for (name, key, kind) in fields.filter(|(name, ..)| form.has(name)) {
+        match kind.read(form, name).as_str() {
             "" if key == SECRET => {}
             value if value == current(entry, key) => {}
             "" => edit.unset.push(key.to_owned()),
             // The value of a ticked checkbox.
             "on" if key == "force_path_style" => edit.set.push(format!("{key}=true")),
-            value => edit.set.push(format!("{key}={value}")),
+            value => {
+                kind.check(value).map_err(|why| Problem::field(name, why))?;
+                edit.set.push(format!("{key}={value}"));
+            }
         }
+    }
+    let has_new_key = edit.set.iter().any(|item| item.starts_with("access_key_id="));
+    if has_new_key && form.get(SECRET).is_empty() {
+        return Err(Problem::field(SECRET, "enter the secret of the new access key."));
     }
     Ok(edit)
 }
@@ -376,6 +451,33 @@ mod tests {
         let edit = difference(&form, entry).unwrap();
         assert_eq!(edit.set, ["egress_byte_limit=2GiB"]);
         assert_eq!(edit.unset, ["quota_bytes"]);
+    }
+
+    #[test]
+    fn numbers_are_read_as_people_type_them() {
+        let form = params("quota=1,500 GB&class_a_limit=1,000,000&storage_price=$0.02");
+        assert_eq!(
+            difference(&form, &Value::Null).unwrap().set,
+            [
+                "quota_bytes=1500 GB",
+                "request_limits.class_a=1000000",
+                "price.storage_gb=0.02"
+            ]
+        );
+    }
+
+    #[test]
+    fn wrong_value_marks_its_field() {
+        let entry = serde_json::json!({"access_key_id": "old"});
+        for (fields, name) in [
+            ("class_b_limit=many", "class_b_limit"),
+            ("egress_limit=1,5GiB", "egress_limit"),
+            ("egress_price=$$1", "egress_price"),
+            ("access_key_id=new&secret_access_key=", SECRET),
+        ] {
+            let message = difference(&params(fields), &entry).unwrap_err().message;
+            assert!(message.starts_with(&format!("Invalid {name}: ")), "{message}");
+        }
     }
 
     #[test]

@@ -166,6 +166,7 @@ rpcs! {
     UpdateAccessKey(UpdateAccessKeyRequest) -> UserAccessKey = Users::update_access_key;
     UpdateBackend(BackendEdit) -> EditedBackend = Backends::update_backend;
     UpdateUser(UserChange) -> User = Users::update_user;
+    UseBackends(BackendSelection) -> SelectedBackends = Backends::use_backends;
 }
 
 calls! {

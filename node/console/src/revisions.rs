@@ -15,6 +15,8 @@ const EXEMPT: &[&str] = &[
     // They name one of two states. If the other is no longer current, the form changes nothing.
     "cordon drain pause-job resume-job versioning legal-hold enable-named-key disable-named-key",
     "remove-alerts",
+    // The first stores nothing. The others are refused unless the backend is empty, or removed.
+    "preview-backends remove-backend forget-backend",
     // It removes whatever is public now.
     "bucket-private",
     // They start work, or act on objects.

@@ -145,6 +145,107 @@ def test_add_provider(ui, cluster, cloud, bucket):
     assert cluster.backend("cloud")["quota_bytes"] == 2 << 30
 
 
+def provider_fields(cloud, **changes):
+    return {"name": "cloud", "endpoint": cloud.endpoint(), "bucket": "replicas", "access_key_id": cloud.root.id,
+            "secret_access_key": cloud.root.secret, **changes}
+
+
+def connect(ui, cluster, cloud):
+    assert ui.post("add-backend", type="s3", keep_factor="on", **provider_fields(cloud)).ok
+    eventually(lambda: cluster.backend("cloud").get("state") == "active", "the backend to become active")
+
+
+def test_backend_forms_mark_the_wrong_field(ui, cluster, cloud):
+    def refusal(**changes):
+        return ui.post("add-backend", type="s3", prefix="", **provider_fields(cloud, **changes)).text()
+
+    ui.open("backends")
+    ui.act("Add backend", "A bucket at a provider")
+    dialog = ui.page.locator("dialog[open]")
+    with ui.refused(409):
+        add_backend(ui, "s3", **provider_fields(cloud, secret_access_key="not-the-secret-key"))
+        expect(dialog.locator(".error")).to_have_text(
+            "Secret key: check “Secret key”; the provider returned 403 SignatureDoesNotMatch. Nothing was changed.")
+    expect(dialog.locator("[name=secret_access_key]")).to_have_attribute("aria-invalid", "true")
+    assert refusal(endpoint=cloud.endpoint().replace("http:", "https:")).startswith(
+        "Invalid endpoint: this port does not use TLS")
+    assert refusal(bucket="missing").startswith("Invalid bucket: the bucket does not exist")
+    assert refusal(name="one").startswith("Invalid name: a backend has this name")
+    assert refusal(class_a_limit="0").startswith("Invalid class_a_limit: 0 would mean no limit; leave the field empty")
+    assert refusal(billing_day="32").startswith("Invalid billing_day: ")
+
+    dialog.get_by_text("Budgets and prices").click()
+    add_backend(ui, "s3", secret_access_key=cloud.root.secret, class_a_limit="1,000,000", storage_price="$0.02")
+    expect(ui.page.locator("#result")).to_contain_text("Class A requests per month1,000,000 requests")
+    eventually(lambda: cluster.backend("cloud").get("state") == "active", "the backend to become active")
+
+    assert refusal(name="second").startswith("Invalid prefix: the location of backend second holds backend cloud")
+    assert ui.post("add-backend", type="s3", **provider_fields(cloud, name="second", prefix="/second/")).ok
+    eventually(lambda: cloud.s3().list_objects_v2(Bucket="replicas", Prefix="second/")["KeyCount"], "the identity")
+
+    ui.open("backend?name=cloud")
+    expect(ui.page.get_by_label("Price per GiB stored")).to_have_value("0.02")
+    cluster.admin("backends", "set", "one", "--quota=1GiB")
+    ui.page.get_by_label("Quota").fill("2GiB")
+    ui.page.locator("[name=access_key_id]").fill("another-key")
+    with ui.refused(400):
+        ui.act("Save", "Secret key: enter the secret of the new access key.")
+    ui.page.locator("[name=access_key_id]").fill(cloud.root.id)
+    ui.act("Save", "Backend saved")
+    assert cluster.backend("cloud")["quota_bytes"] == 2 << 30
+
+
+def test_provider_is_chosen_for_all_objects(ui, cluster, cloud, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="a", Body=bytes(100_000))
+    connect(ui, cluster, cloud)
+    ui.open("backends")
+    ui.sees("To store objects only at providers")
+    ui.act("Choose backends", "Store objects on")
+    dialog = ui.page.locator("dialog[open]")
+    apply = dialog.get_by_role("button", name="Use these backends")
+    dialog.get_by_label("Only some").check()
+    dialog.locator("[name=use-one]").uncheck()
+    dialog.locator("[name=factor]").fill("2")
+    with ui.refused(409):
+        ui.page.keyboard.press("Enter")
+        ui.sees("tick more backends, or enter fewer replicas")
+    expect(apply).to_have_count(0)
+    dialog.locator("[name=factor]").fill("")
+    ui.act("Preview", "Objects and parts to move: 1.", dialog)
+    ui.check("choose-backends")
+    assert cluster.backend("cloud")["replicas"] == 0
+    seen = dialog.locator("[name=seen]").input_value()
+    assert ui.post("use-backends", scope="some", seen=seen, **{"use-one": "on"}).status == 409
+
+    apply.click()
+    ui.sees("Backends chosen")
+    eventually(lambda: [cluster.backend(name)["replicas"] for name in ["one", "cloud"]] == [0, 1], "the object to move")
+    expect(ui.page.locator("#placement dd").first).to_have_text("cloud")
+
+
+def test_provider_is_drained_and_removed(visit, ui, cluster, cloud):
+    connect(ui, cluster, cloud)
+    assert ui.post("forget-backend", name="cloud").status == 409
+    ui.open("backends")
+    card = ui.page.locator("#backend-cloud")
+    expect(card.get_by_role("button", name="Remove")).to_have_count(0)
+    ui.act("Drain", "You can now remove it", card, fields={})
+    expect(card.locator("h2")).to_contain_text("Drained")
+    expect(card).not_to_contain_text("Draining")
+    ui.check("drained")
+
+    operator = visit(cluster.user(unique("operator"), "--role", "operator"))
+    operator.open("backends")
+    operator.sees("An admin with access to all buckets can now remove it")
+    expect(operator.page.get_by_role("button", name=re.compile("Remove|Choose backends"))).to_have_count(0)
+
+    ui.act("Remove", "the settings still list it", card, fields={})
+    ui.check("removed")
+    ui.act("Delete from settings", "Backend deleted from the settings", card, fields={})
+    expect(card).to_have_count(0)
+    assert "cloud" not in cluster.admin("cluster", "settings", "show")["yaml"]
+
+
 def test_set_cache_size(ui, cluster):
     ui.open("")
     ui.act("Set cache size", "Cache size saved", fields={"size": "256MiB"})
@@ -183,7 +284,7 @@ def test_changes_need_an_admin(visit, cluster):
     operator = visit(cluster.user(unique("operator"), "--role", "operator"))
     expect(operator.page.get_by_role("button", name="Invite a node")).to_have_count(0)
     for action in ["invite-node", "revoke-invitation", "add-backend", "edit-backend", "cache-size", "set-alerts",
-                   "remove-alerts"]:
+                   "remove-alerts", "preview-backends", "use-backends", "remove-backend", "forget-backend"]:
         assert operator.post(action, lifetime="1h").status == 403, action
     operator.open("jobs")
     decryption = operator.page.get_by_role("row").filter(has_text="decrypt-existing")

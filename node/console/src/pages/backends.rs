@@ -8,9 +8,10 @@ use maud::{Html, html};
 use node_common::human::{bytes, day, money, span};
 use raft_time::{Clock, SystemClock};
 
+use crate::backend_forms::removal;
 use crate::charts::Chart;
 use crate::context::ConsoleContext;
-use crate::html::{Page, action, badge, bar, card, count, destructive, empty, heading, prose, table, url};
+use crate::html::{Page, action, badge, bar, count, destructive, empty, heading, prose, table, url};
 use crate::problem::Problem;
 use crate::{backend_forms, calls};
 
@@ -31,25 +32,51 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         .await?;
     let (_, health) = context.call::<calls::GetHealth>(()).await?;
     let classes = super::classes::section(context).await?;
+    // The page must work without readable settings too.
+    let settings = context
+        .console
+        .services
+        .settings()
+        .ok()
+        .map(|(_, settings)| settings);
     let stored = backends.iter().map(|backend| backend.stored_bytes).sum();
     let content = html! {
         (heading("Backends", html! { (bytes(stored)) " stored, replicas included" }, backend_forms::add_dialog(context)?))
         (super::status::section(&health))
         @for backend in backends.iter().filter(|backend| backend.state() != BackendState::Removed) {
-            section.card aria-label=(backend.name) {
-                (summary(context, backend, plan.cordoned.contains(&backend.name)))
-                @for drain in drains.iter().filter(|drain| drain.backend == backend.name) { (progress(drain)) }
+            @let drain = drains.iter().find(|drain| drain.backend == backend.name);
+            section.card id=(format!("backend-{}", backend.name)) aria-label=(backend.name) {
+                (summary(context, backend, drain, plan.cordoned.contains(&backend.name)))
+                @if let Some(drain) = drain { (progress(drain, removal::is_allowed(context))) }
                 @for usage in usage.backends.iter().filter(|usage| usage.name == backend.name && !usage.removed) { (month(usage)) }
             }
         }
-        @if !health.spaces.is_empty() { (card("Space", spaces(&health))) }
+        @if let Some(settings) = &settings {
+            (removal::leftovers(context, &backends, settings))
+            (super::placement::card(context, &backends, settings))
+        }
+        @if !health.spaces.is_empty() { section.card id="space" { h2 { "Space" } (spaces(&health)) } }
         (classes)
-        (card("Rebalance", rebalance(context, &plan, &usage.currency)))
+        section.card id="rebalance" { h2 { "Rebalance" } (rebalance(context, &plan, &usage.currency)) }
     };
     Ok(Page::new("Backends", content).live())
 }
 
-fn summary(context: &ConsoleContext<'_>, backend: &Backend, is_cordoned: bool) -> Html {
+/// The state in the operator's terms. A backend record stays `Draining` until the backend is removed.
+fn state_label(backend: &Backend, drain: Option<&Drain>) -> String {
+    match drain {
+        Some(drain) if drain.abandons || (drain.removes && drain.replicas_left == 0) => "Removing".to_owned(),
+        Some(drain) if drain.replicas_left == 0 => "Drained".to_owned(),
+        _ => format!("{:?}", backend.state()),
+    }
+}
+
+fn summary(
+    context: &ConsoleContext<'_>,
+    backend: &Backend,
+    drain: Option<&Drain>,
+    is_cordoned: bool,
+) -> Html {
     let link = |action, is_on: bool| {
         url(
             action,
@@ -57,7 +84,8 @@ fn summary(context: &ConsoleContext<'_>, backend: &Backend, is_cordoned: bool) -
         )
     };
     let used = backend.stored_bytes + backend.garbage_bytes;
-    let is_draining = backend.state() == BackendState::Draining;
+    let is_attaching = backend.state() == BackendState::Attaching;
+    let is_drained = drain.is_some_and(|drain| drain.replicas_left == 0 && !drain.removes);
     let consequence = format!(
         "{} replicas ({}) move from {} to the other backends, which costs requests and egress. No object is lost.",
         count(backend.replicas),
@@ -69,7 +97,7 @@ fn summary(context: &ConsoleContext<'_>, backend: &Backend, is_cordoned: bool) -
             div {
                 h2 {
                     (backend.name) " " (badge("", &backend.kind)) " "
-                    (badge(if backend.state() == BackendState::Active { "good" } else { "info" }, format!("{:?}", backend.state())))
+                    (badge(if backend.state() == BackendState::Active { "good" } else { "info" }, state_label(backend, drain)))
                     @if is_cordoned { " " (badge("warn", "Cordoned")) }
                     @if !backend.unusable_from.is_empty() { " " (badge("bad", "Failing")) }
                 }
@@ -84,7 +112,9 @@ fn summary(context: &ConsoleContext<'_>, backend: &Backend, is_cordoned: bool) -
                     (backend_forms::edit_link(context, &backend.name))
                     (action("Probe", &link("probe", false)))
                     (action(if is_cordoned { "Uncordon" } else { "Cordon" }, &link("cordon", !is_cordoned)))
-                    @if is_draining { (action("Cancel drain", &link("drain", false))) } @else { (destructive("Drain", &link("drain", true), &consequence)) }
+                    @if backend.state() == BackendState::Active { (destructive("Drain", &link("drain", true), &consequence)) }
+                    @if drain.is_some_and(|drain| !drain.abandons) { (action("Cancel drain", &link("drain", false))) }
+                    @if (is_drained || is_attaching) && removal::is_allowed(context) { (removal::button(&backend.name)) }
                 }
             }
         }
@@ -125,13 +155,22 @@ fn spaces(health: &Health) -> Html {
     }
 }
 
-fn progress(drain: &Drain) -> Html {
+fn progress(drain: &Drain, may_remove: bool) -> Html {
+    if drain.replicas_left == 0 && !drain.removes {
+        let next = if may_remove {
+            "You can now remove it."
+        } else {
+            "An admin with access to all buckets can now remove it."
+        };
+        return html! { p { "It holds no replicas, and gets no new ones. " (next) } };
+    }
     html! {
-        div.meter {
-            progress aria-label="Drain progress" value=(drain.replicas.max(1).saturating_sub(drain.replicas_left)) max=(drain.replicas.max(1)) {}
-            span {
-                @if drain.replicas_left == 0 { "Drained" } @else { "Draining: " (count(drain.replicas_left)) " replicas left" }
-                @if let Some(left) = drain.remaining_ms.filter(|_| drain.replicas_left > 0) { ", about " (span(left)) }
+        @if drain.replicas_left == 0 {
+            p { "It is removed once its old replicas are deleted. Those are kept for a while, for running reads and recent backups." }
+        } @else {
+            div.meter {
+                progress aria-label="Drain progress" value=(drain.replicas.saturating_sub(drain.replicas_left)) max=(drain.replicas.max(1)) {}
+                span { (count(drain.replicas_left)) " replicas left" @if let Some(left) = drain.remaining_ms { ", about " (span(left)) } }
             }
         }
         @for reason in &drain.waits_for { p { small { (prose(reason)) } } }

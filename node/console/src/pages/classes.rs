@@ -6,7 +6,7 @@ use node_common::human::bytes;
 
 use crate::calls;
 use crate::context::ConsoleContext;
-use crate::html::{card, count, table};
+use crate::html::{count, table};
 use crate::problem::Problem;
 
 /// Empty if no class is defined.
@@ -26,7 +26,9 @@ pub(super) async fn section(context: &ConsoleContext<'_>) -> Result<Html, Proble
         ">Encoded blobs",
     ];
     let rows = html! { @for class in &list.classes { (row(class)) } };
-    Ok(card("Storage classes", table("Storage classes", &titles, rows)))
+    Ok(
+        html! { section.card id="classes" { h2 { "Storage classes" } (table("Storage classes", &titles, rows)) } },
+    )
 }
 
 fn row(class: &ClassSummary) -> Html {

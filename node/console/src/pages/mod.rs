@@ -20,6 +20,7 @@ mod named_keys;
 mod object;
 mod overview;
 mod past;
+pub(crate) mod placement;
 mod policies;
 mod properties;
 mod reach;

@@ -37,6 +37,7 @@ exempt:
     ui/named-key, ui/create-named-key, ui/grant-named-key, ui/rotate-named-key, ui/disable-named-key,
     ui/enable-named-key, ui/destroy-named-key, ui/cancel-key-destruction,
     ui/cache-size,
+    ui/preview-backends, ui/use-backends, ui/remove-backend, ui/forget-backend,
     ui/backends, ui/users, ui/user, ui/encryption, ui/jobs, ui/settings, ui/logs, ui/probe, ui/cordon, ui/drain,
     ui/run-job, ui/pause-job, ui/resume-job, ui/rotate-bucket-key, ui/log-level, ui/create-user, ui/edit-user,
     ui/set-alerts, ui/test-alerts, ui/remove-alerts,

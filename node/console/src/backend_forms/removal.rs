@@ -1,0 +1,115 @@
+//! Removes a drained backend, and then its entry in the settings.
+
+use api_admin::proto::{
+    ApplyMode, ApplySettingsRequest, Backend, BackendAction, BackendState, ChangeBackendRequest,
+    ListBackendsRequest,
+};
+use http::StatusCode;
+use maud::{Html, html};
+use node_admin::base::roles::Permission;
+use node_cluster::enrollment::disks;
+use node_config::ClusterSettings;
+
+use super::is_managed;
+use crate::calls;
+use crate::context::ConsoleContext;
+use crate::done::Done;
+use crate::html::{badge, destructive, prose, url};
+use crate::problem::Problem;
+
+const FORGET: &str = "Delete from settings";
+const UNMANAGED: &str = "Delete its entry from `backends` in every node's configuration file, and reload.";
+/// How long to wait for the nodes to apply the settings.
+const WAIT_MS: u64 = 5_000;
+
+pub(crate) fn is_allowed(context: &ConsoleContext<'_>) -> bool {
+    context.has(Permission::for_backend(BackendAction::Remove))
+}
+
+pub(crate) fn button(name: &str) -> Html {
+    let consequence = format!(
+        "{name} leaves the cluster. What the cluster still keeps there is permanently deleted: old replicas, which \
+         earlier backups may need, and replicas that no metadata refers to."
+    );
+    destructive("Remove", &url("remove-backend", &[("name", name)]), &consequence)
+}
+
+/// A name can be used again, and its last record counts.
+fn is_removed(backends: &[Backend], name: &str) -> bool {
+    let last = backends.iter().rfind(|backend| backend.name == name);
+    last.is_some_and(|backend| backend.state() == BackendState::Removed)
+}
+
+/// A card for each removed backend that the settings still list. The leader deletes the entry of a replaced disk.
+pub(crate) fn leftovers(
+    context: &ConsoleContext<'_>,
+    backends: &[Backend],
+    settings: &ClusterSettings,
+) -> Html {
+    let listed = settings.backends.iter().map(|backend| &backend.name);
+    let names =
+        listed.filter(|name| is_removed(backends, name.as_str()) && !settings.replaced.contains_key(*name));
+    html! {
+        @for name in names.map(|name| name.as_str()) {
+            section.card id=(format!("backend-{name}")) aria-label=(name) {
+                header.heading {
+                    div {
+                        h2 { (name) " " (badge("", "Removed")) }
+                        p { "It gets no data, but the settings still list it." }
+                    }
+                    div.controls { (forget_control(context, name)) }
+                }
+            }
+        }
+    }
+}
+
+fn forget_control(context: &ConsoleContext<'_>, name: &str) -> Html {
+    if let Some(note) = context.unavailable::<calls::ApplySettings>(FORGET) {
+        return note;
+    }
+    if !is_managed(context).unwrap_or(false) {
+        return html! { small { (prose(UNMANAGED)) } };
+    }
+    let consequence = format!(
+        "The location, keys, budgets and prices of {name} are deleted, and no storage class or bucket lists it any more."
+    );
+    destructive(FORGET, &url("forget-backend", &[("name", name)]), &consequence)
+}
+
+pub(crate) async fn remove(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
+    let request = ChangeBackendRequest {
+        backend: context.params.text("name"),
+        action: BackendAction::Remove.into(),
+    };
+    context.call::<calls::ChangeBackend>(request).await?;
+    Ok(Done::message("Removal started."))
+}
+
+pub(crate) async fn forget(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
+    context.require::<calls::ApplySettings>()?;
+    if !is_managed(context)? {
+        return Err(Problem::invalid(UNMANAGED));
+    }
+    let name = context.params.get("name");
+    // The revision is read first, so that it guards against a backend that is added under this name meanwhile.
+    let (seen, current) = context.console.services.settings()?;
+    let list = context
+        .call::<calls::ListBackends>(ListBackendsRequest {})
+        .await?;
+    if !is_removed(&list.backends, name) {
+        let why = "Only a removed backend can be deleted from the settings. Drain it and remove it first.";
+        return Err(Problem::new(StatusCode::CONFLICT, why));
+    }
+    let new = current
+        .edited(|settings| disks::forget(name, settings))
+        .map_err(Problem::invalid)?;
+    let request = ApplySettingsRequest {
+        yaml: String::from_utf8_lossy(new.document()).into_owned(),
+        seen,
+        mode: ApplyMode::Replace.into(),
+        wait_ms: WAIT_MS,
+    };
+    context.call::<calls::ApplySettings>(request).await?;
+    Ok(Done::message("Backend deleted from the settings."))
+}
