@@ -14,14 +14,14 @@ use crate::operations::telemetry::logged;
 const CONFIG: &str = "  - {name: bob, access_key_id: bob-key, secret_access_key: first-secret-of-bob, create_buckets: true}\n\
                       ui: {enabled: true}\n";
 
-struct Session {
+pub(super) struct Session {
     client: Client,
     cookie: String,
     csrf_token: String,
 }
 
 impl Session {
-    async fn open(node: &Node, key: &str, secret: &str) -> Self {
+    pub(super) async fn open(node: &Node, key: &str, secret: &str) -> Self {
         // The console ignores this client's signature.
         let client = Client::new(node.address(), "unused-key", "unused-secret");
         let form = format!(
@@ -50,7 +50,7 @@ impl Session {
     }
 
     /// Gets a page of the bucket `files`.
-    async fn get(&self, page: &str, query: &[(&str, &str)]) -> Answer {
+    pub(super) async fn get(&self, page: &str, query: &[(&str, &str)]) -> Answer {
         let mut query = query.to_vec();
         query.push(("bucket", "files"));
         let headers = [("cookie", self.cookie.as_str())];
@@ -78,7 +78,7 @@ impl Session {
 
     /// Runs an action on the bucket `files`.
     /// Sends every step of the action, and returns the last response.
-    async fn post(&self, action: &str, form: &str) -> Answer {
+    pub(super) async fn post(&self, action: &str, form: &str) -> Answer {
         let headers = [
             ("cookie", self.cookie.as_str()),
             ("x-csrf-token", self.csrf_token.as_str()),
@@ -110,13 +110,13 @@ impl Session {
     }
 }
 
-fn token_after(text: &str, marker: &str) -> String {
+pub(super) fn token_after(text: &str, marker: &str) -> String {
     let (_, rest) = text.split_once(marker).unwrap();
     rest.split(['"', '\\', '<']).next().unwrap().to_owned()
 }
 
 /// A node with `f/a`, `f/b` and `f/c` in the bucket `files`, and a session of their owner.
-async fn start() -> (Node, Session) {
+pub(super) async fn start() -> (Node, Session) {
     let node = Node::start(&NodeConfig {
         extra: CONFIG.to_owned(),
         ..NodeConfig::default()
@@ -179,7 +179,7 @@ async fn assert_logged(node: &Node, operation: &str, key: &str, status: u16) -> 
 }
 
 #[track_caller]
-fn assert_shows(answer: Answer, status: u16, texts: &[&str]) {
+pub(super) fn assert_shows(answer: Answer, status: u16, texts: &[&str]) {
     let body = answer.expect(status).text();
     assert!(texts.iter().all(|text| body.contains(text)), "{body}");
 }

@@ -1,5 +1,6 @@
 //! Users, credentials and access to the console.
 
 mod console_access;
+mod console_users;
 mod credentials;
 mod users;

@@ -249,3 +249,35 @@ async fn ending_a_key_names_the_active_ones() {
     }
     assert_eq!(warnings_of(admin.delete_access_key(delete(&ids[1]))).await, "");
 }
+
+#[tokio::test]
+async fn a_key_that_reaches_nothing_gets_a_warning() {
+    let (_world, admin) = cluster().await;
+    admin.create_user(request(ann_with(&[]))).await.unwrap();
+    let create = async |actions: &[&str], scopes: &[&str]| {
+        let limits = CreateAccessKeyRequest {
+            user: "ann".to_owned(),
+            actions: actions.iter().map(ToString::to_string).collect(),
+            scopes: scopes.iter().map(ToString::to_string).collect(),
+            ..CreateAccessKeyRequest::default()
+        };
+        warnings_of(admin.create_access_key(request(limits))).await
+    };
+    assert!(create(&[], &[]).await.contains("reaches nothing"));
+
+    let grant = EntityGrant::new("bucket/docs/".to_owned(), false);
+    change(&admin, "user", "ann", |user| user.grant.push(grant)).await;
+    assert_eq!(create(&[], &[]).await, "");
+    assert_eq!(create(&["read"], &["bucket", "bucket/docs/2026/"]).await, "");
+    assert!(create(&["write"], &[]).await.contains("reaches nothing"));
+    let warned = create(&[], &["bucket/docs/", "bucket/dosc/", "bukcet"]).await;
+    assert_eq!(warned.lines().count(), 2, "{warned}");
+    assert!(warned.contains("dosc") && warned.contains("bukcet"), "{warned}");
+
+    let creator = UserChange {
+        create_buckets: Some(true),
+        ..ann_with(&[])
+    };
+    admin.update_user(request(creator)).await.unwrap();
+    assert_eq!(create(&["write"], &[]).await, "");
+}
