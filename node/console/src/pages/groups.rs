@@ -61,7 +61,7 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
         "delete-group",
         "To delete this group, first remove its members.",
     );
-    let rights = Box::pin(rights(context, &group)).await?;
+    let rights = Box::pin(rights(context, &group, html! {})).await?;
     let members = Box::pin(members(context, &group)).await?;
     let content = html! {
         (heading(name(&group.name), "Group", html! { a.button href="groups" { "All groups" } (delete) }))
@@ -220,9 +220,14 @@ async fn members(context: &ConsoleContext<'_>, group: &Entity) -> Result<Html, P
     Ok(card_with("Members", controls, content))
 }
 
-pub(super) async fn rights(context: &ConsoleContext<'_>, entity: &Entity) -> Result<Html, Problem> {
+/// `first_rows` are the rights that the entity does not hold, such as a user's whole buckets.
+pub(super) async fn rights(
+    context: &ConsoleContext<'_>,
+    entity: &Entity,
+    first_rows: Html,
+) -> Result<Html, Problem> {
     if !context.may::<calls::ChangeEntity>() {
-        return Ok(rights_card(context, entity, html! {}));
+        return Ok(rights_card(context, entity, first_rows, html! {}));
     }
     let target = target("edit-rights", entity);
     let join = if entity.kind == "user" {
@@ -239,10 +244,10 @@ pub(super) async fn rights(context: &ConsoleContext<'_>, entity: &Entity) -> Res
         (join)
         (attach)
     };
-    Ok(rights_card(context, entity, controls))
+    Ok(rights_card(context, entity, first_rows, controls))
 }
 
-fn rights_card(context: &ConsoleContext<'_>, entity: &Entity, controls: Html) -> Html {
+fn rights_card(context: &ConsoleContext<'_>, entity: &Entity, first_rows: Html, controls: Html) -> Html {
     let may_edit = context.may::<calls::ChangeEntity>();
     let target = target("edit-rights", entity);
     let row = |right: &str, field: &str, item: &str| {
@@ -261,6 +266,7 @@ fn rights_card(context: &ConsoleContext<'_>, entity: &Entity, controls: Html) ->
         } }
     };
     let rows = html! {
+        (first_rows)
         @for group in &entity.groups { (row("Group", "leave", group)) }
         @for grant in &entity.grants { (row(if grant.write { "Read and write" } else { "Read" }, "revoke", &grant.place)) }
         @for policy in &entity.attached { (row("Policy", "detach", policy)) }

@@ -35,7 +35,7 @@ async fn access_card(context: &ConsoleContext<'_>, title: &str, request: ListAcc
     let rows = html! {
         @for entry in &access.entries {
             tr {
-                th.wrap scope="row" { (name(&entry.holder)) }
+                th.wrap scope="row" { (name(&context.with_emails(&entry.holder))) }
                 td.wrap { (name(&entry.place)) }
                 td.wrap title=(entry.actions.join(", ")) { (entry.summary) @for limit in &entry.limits { br; small { (limit) } } }
                 td.wrap { (name(&entry.source)) }

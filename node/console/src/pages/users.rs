@@ -160,7 +160,7 @@ pub(super) async fn one(context: &ConsoleContext<'_>) -> Result<Page, Problem> {
         if !entity.summary().is_empty() {
             no_buckets = "See Rights";
         }
-        Box::pin(groups::rights(context, &entity)).await?
+        Box::pin(groups::rights(context, &entity, full_access_rows(&user, &owned))).await?
     };
     let reachable = reach::of_user(context, &user.name).await;
     let seen = digest(editable_state(&user));
@@ -216,6 +216,27 @@ async fn find(context: &ConsoleContext<'_>) -> Result<User, Problem> {
             page.next
                 .ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "There is no such user."))?,
         );
+    }
+}
+
+/// The rows of the Rights card for whole buckets. Without them, a grant on a folder would look like a limit.
+fn full_access_rows(user: &User, owned: &[String]) -> Html {
+    let row = |buckets: &str, right: &str, hint: &str| {
+        html! { tr {
+            th.wrap scope="row" { (name(buckets)) }
+            td.wrap { div { (badge("warn", right)) br; small { "Read, write, delete and share everything; no grant narrows this. " (hint) } } }
+            td {}
+        } }
+    };
+    let has_all = user.buckets.iter().any(|bucket| bucket == "*");
+    let granted = if has_all {
+        "All buckets".to_owned()
+    } else {
+        user.buckets.join(", ")
+    };
+    html! {
+        @if !granted.is_empty() { (row(&granted, "Full access", "An admin changes it with “Edit user”.")) }
+        @if !owned.is_empty() { (row(&owned.join(", "), "Full access as the owner", "An admin changes the owner in the bucket's settings.")) }
     }
 }
 
