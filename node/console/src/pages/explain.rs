@@ -38,7 +38,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         match explain(context).await {
             Ok(explanation) => card(
                 "Decision",
-                html! { @for decision in &explanation.decisions { (verdict(decision)) } },
+                html! { @for decision in &explanation.decisions { (verdict(context, decision)) } },
             ),
             Err(problem) => notice("warn", "This request cannot be checked", prose(&problem.message)),
         }
@@ -88,10 +88,9 @@ async fn explain(context: &ConsoleContext<'_>) -> Result<AccessExplanation, Prob
     context.call::<calls::ExplainAccess>(request).await
 }
 
-fn verdict(decision: &AccessDecision) -> Html {
+fn verdict(context: &ConsoleContext<'_>, decision: &AccessDecision) -> Html {
     let tone = if decision.allowed { "good" } else { "bad" };
-    let title =
-        html! { @if decision.allowed { "Allowed" } @else { "Denied" } " for " (name(&decision.caller)) };
+    let title = html! { @if decision.allowed { "Allowed" } @else { "Denied" } " for " (name(&context.with_emails(&decision.caller))) };
     html! {
         (notice(tone, title, prose(&decision.reason)))
         @if let Some(statement) = &decision.statement { (code_block("Policy statement", &printable(statement))) }
