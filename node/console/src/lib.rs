@@ -41,6 +41,7 @@ mod rate_limits;
 mod reply;
 mod revisions;
 mod router;
+mod settings_change;
 mod sign_on;
 mod store;
 mod tags;

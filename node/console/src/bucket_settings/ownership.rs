@@ -1,6 +1,6 @@
 //! The owner and the quota of a bucket, which admins change.
 
-use api_admin::proto::{ApplyMode, ApplySettingsRequest, BucketOwner};
+use api_admin::proto::BucketOwner;
 use api_s3::port::{BucketName, BucketSettings};
 use maud::{Html, html};
 use node_common::human::bytes;
@@ -11,15 +11,13 @@ use raft_types::{BucketId, Feature};
 use serde_json::{Value, json};
 
 use super::BucketView;
-use crate::calls;
 use crate::context::ConsoleContext;
 use crate::done::Done;
 use crate::html::{card_with, checkbox, dialog, input, name};
 use crate::params::digest;
 use crate::problem::Problem;
+use crate::{calls, settings_change};
 
-/// How long to wait for the nodes to apply a quota.
-const WAIT_MS: u64 = 5_000;
 const DECLARING: &str = "Until the upgrade is finalized, a quota declares the bucket in the cluster settings. If no user \
     owns it, everyone who is granted it then counts as its owner, and it cannot be deleted until it is removed from the settings.";
 
@@ -101,12 +99,13 @@ fn has_limits_only(context: &ConsoleContext<'_>) -> bool {
 }
 
 pub(super) async fn save_owner(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
-    let mut request = BucketOwner {
+    context.require::<calls::SetBucketOwner>()?;
+    let request = BucketOwner {
         bucket: bucket.to_string(),
-        ..BucketOwner::default()
+        owner: context.params.required("owner")?.to_owned(),
     };
-    context.params.get("owner").trim().clone_into(&mut request.owner);
-    context.call::<calls::SetBucketOwner>(request).await?;
+    let changed = context.call::<calls::SetBucketOwner>(request).await;
+    changed.map_err(|problem| problem.at("owner"))?;
     Ok(Done::message("Owner changed."))
 }
 
@@ -120,13 +119,15 @@ pub(super) async fn save_quota(context: &ConsoleContext<'_>, bucket: &BucketName
     let entry = current.bucket_policies.get(&name);
     let old = entry.and_then(|own| own.quota_of(id)).unwrap_or(0);
     form.seen().check(quota_state(id, old))?;
-    if old == 0 && limit == 0 {
+    // Saving 0 also removes the quota that an earlier bucket of the name has left.
+    if limit == 0 && entry.is_none_or(|own| own.quota.is_none()) {
         return Ok(Done::message("The bucket has no quota."));
     }
     let limits_only = has_limits_only(context);
     if !limits_only && !context.policy.is_configured(bucket.as_str()) && !form.has("declare") {
-        return Err(Problem::invalid(
-            "Only a declared bucket can have a quota. Tick “Declare the bucket”.",
+        return Err(Problem::field(
+            "declare",
+            "tick this, because only a declared bucket can have a quota.",
         ));
     }
     // An operator's quota for the name stays one.
@@ -135,33 +136,7 @@ pub(super) async fn save_quota(context: &ConsoleContext<'_>, bucket: &BucketName
     let new = current
         .edited(|settings| set_quota(settings, bucket.as_str(), limit, limits_only, binds.then_some(id)))
         .map_err(Problem::invalid)?;
-    let request = ApplySettingsRequest {
-        yaml: String::from_utf8_lossy(new.document()).into_owned(),
-        seen,
-        mode: ApplyMode::Replace.into(),
-        wait_ms: WAIT_MS,
-    };
-    let applied = context.call::<calls::ApplySettings>(request).await?;
-    let is_managed = context
-        .console
-        .services
-        .config()?
-        .lock()
-        .cluster
-        .file
-        .is_managed();
-    Ok(Done::message(saved_message(&applied.waiting_for, is_managed)))
-}
-
-fn saved_message(waiting_for: &[String], is_managed: bool) -> String {
-    let mut sentences = vec!["Quota saved.".to_owned()];
-    if !waiting_for.is_empty() {
-        sentences.push(format!("Not yet applied on: {}.", waiting_for.join(", ")));
-    }
-    if !is_managed {
-        sentences.push("Make the same change in every node's configuration file.".to_owned());
-    }
-    sentences.join(" ")
+    settings_change::save(context, seen, &new, "Quota saved.").await
 }
 
 /// With `bound_to`, the quota applies only to that bucket. A declared bucket cannot be deleted, so it needs no id.
@@ -189,13 +164,6 @@ fn set_quota(settings: &mut Value, bucket: &str, limit: u64, limits_only: bool, 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn message_names_what_is_left() {
-        assert_eq!(saved_message(&[], true), "Quota saved.");
-        assert!(saved_message(&["n2".to_owned()], true).contains("n2"));
-        assert!(saved_message(&[], false).contains("configuration file"));
-    }
 
     #[test]
     fn quota_keeps_other_keys() {

@@ -1,19 +1,17 @@
 //! The Overview's card of the read cache, and the form that sets its size.
 
-use api_admin::proto::{ApplyMode, ApplySettingsRequest, CacheUsage, NodeStatus};
+use api_admin::proto::{CacheUsage, NodeStatus};
 use maud::{Html, html};
 use node_common::human::{bytes, money};
 use node_config::{parse_cache_size, set_cache_size};
 
-use crate::calls;
 use crate::context::ConsoleContext;
 use crate::done::Done;
 use crate::html::{card_with, count, dialog, input, url};
 use crate::params::digest;
 use crate::problem::Problem;
+use crate::{calls, settings_change};
 
-/// How long to wait for the nodes to apply the settings.
-const WAIT_MS: u64 = 5_000;
 const LABEL: &str = "Set cache size";
 const HINT: &str =
     "The disk space on each node, from 128MiB to 4TiB, or “auto” or “off”. A new size empties the cache.";
@@ -65,27 +63,13 @@ pub(crate) async fn save_size(context: &ConsoleContext<'_>) -> Result<Done, Prob
     let form = &context.params;
     let size = form
         .parsed("size", parse_cache_size)?
-        .ok_or_else(|| Problem::invalid("Enter a size, “auto” or “off”."))?;
+        .ok_or_else(|| Problem::field("size", "enter a size, “auto” or “off”."))?;
     let (seen, current) = context.console.services.settings()?;
     form.seen().check(current.cache.to_string())?;
     let new = current
         .edited(|settings| set_cache_size(settings, size))
         .map_err(Problem::invalid)?;
-    let request = ApplySettingsRequest {
-        yaml: String::from_utf8_lossy(new.document()).into_owned(),
-        seen,
-        mode: ApplyMode::Replace.into(),
-        wait_ms: WAIT_MS,
-    };
-    let applied = context.call::<calls::ApplySettings>(request).await?;
-    let mut message = "Cache size saved.".to_owned();
-    if !applied.waiting_for.is_empty() {
-        message.push_str(&format!(
-            " Not yet applied on: {}.",
-            applied.waiting_for.join(", ")
-        ));
-    }
-    Ok(Done::message(message))
+    settings_change::save(context, seen, &new, "Cache size saved.").await
 }
 
 #[cfg(test)]
