@@ -60,6 +60,7 @@ pub(crate) enum KeysCommand {
 
 impl KeysCommand {
     pub(crate) async fn at(self, node: &AdminConnection, form: OutputFormat) -> Result<(), AdminError> {
+        let rotates = matches!(self, Self::Rotate { .. });
         let follows = match self {
             Self::List => {
                 inventory::note_transit_keys(node).await;
@@ -102,7 +103,11 @@ impl KeysCommand {
                 !detach
             }
         };
-        crate::jobs::control(node, "rewrap", JobAction::Run).await?;
+        let started = crate::jobs::control(node, "rewrap", JobAction::Run).await;
+        if rotates && started.is_err() {
+            eprintln!("holdfast: the keys are rotated, but their data keys are not being rewrapped yet");
+        }
+        started?;
         let keys = if follows {
             follow(node).await?
         } else {

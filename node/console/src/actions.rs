@@ -8,11 +8,10 @@ mod users;
 use api_admin::proto::{
     BackendAction, ChangeBackendRequest, ControlJobRequest, CordonRequest, DeleteAccessKeyRequest,
     DeleteUserRequest, GetLogLevelRequest, JobAction, LogLevel, Probe, ProbeBackendRequest,
-    RotateBucketKeyRequest, UpdateAccessKeyRequest, UserChange,
+    UpdateAccessKeyRequest, UserChange,
 };
 use maud::{Html, html};
 use node_common::human::bytes;
-use node_storage::jobs::JobId;
 
 use crate::context::ConsoleContext;
 use crate::done::Done;
@@ -89,13 +88,7 @@ pub(crate) async fn run(context: &ConsoleContext<'_>, action: &str) -> Result<Do
         "resume-job" => control(context, name, JobAction::Resume)
             .await
             .map(|()| "Job resumed.")?,
-        "rotate-bucket-key" => {
-            context
-                .call::<calls::RotateBucketKey>(RotateBucketKeyRequest { bucket: name })
-                .await?;
-            control(context, JobId::Rewrap.name().to_owned(), JobAction::Run).await?;
-            "The bucket has a new key. Its data keys are being rewrapped."
-        }
+        "rotate-bucket-key" => return Box::pin(crate::pages::encryption::rotate(context)).await,
         "create-named-key" => return Box::pin(named_keys::create(context)).await,
         "grant-named-key" => return Box::pin(named_keys::grant(context)).await,
         "destroy-named-key" => return Box::pin(named_keys::destroy(context)).await,

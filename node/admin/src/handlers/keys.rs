@@ -16,6 +16,7 @@ use node_storage::jobs::{JobId, Progress};
 use node_storage::keys::{BucketKeyState, BucketKeys, KeysError, Rotation};
 use node_storage::node_report::{About, LIVE_WITHIN};
 use raft_machine::{ReadTables, history, queries, secrets};
+use raft_types::commands::JobChange;
 use raft_types::records::BucketRecord;
 use raft_types::secrets::Credential;
 use raft_types::{BucketId, BucketName, Feature};
@@ -68,6 +69,16 @@ impl Keys for Administrator {
         let rotated = tokio::spawn(async move { keys.rotate(bucket).await }).await;
         rotated.unwrap_or(Err(KeysError::Ended)).map_err(failed)?;
         audit!(INFO, "admin.key.rotate", %admin, bucket = %name, "admin rotated a bucket key");
+        // The caller cannot request a run of a paused job, which would then rest until its next periodic check.
+        if queries::job(&service.metadata.local(), JobId::Rewrap.name()).is_ok_and(|job| job.paused) {
+            let run = service.metadata.execute(JobId::Rewrap.control(JobChange::Run));
+            if let Err(error) = Box::pin(run).await {
+                tracing::warn!(
+                    error = chain(&error),
+                    "cannot request a run of the paused job rewrap"
+                );
+            }
+        }
         Ok(Response::new(find(name).await?.1))
     }
 

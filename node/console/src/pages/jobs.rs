@@ -53,7 +53,7 @@ fn row(context: &ConsoleContext<'_>, job: &Job) -> Html {
         purpose(&job.name)
     );
     html! {
-        tr {
+        tr id={ "job-" (job.name) } {
             th.wrap scope="row" {
                 (job.name) br; small { (purpose(&job.name)) }
                 @for hold in &job.held { br; small { "Waiting" @if let Some(backend) = &hold.backend { " on " (backend) } ": " (prose(&hold.reason)) } }

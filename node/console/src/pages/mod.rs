@@ -9,7 +9,7 @@ mod capacity;
 mod changes;
 mod classes;
 mod deleted_buckets;
-mod encryption;
+pub(crate) mod encryption;
 mod explain;
 mod groups;
 mod history;
