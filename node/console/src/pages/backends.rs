@@ -42,7 +42,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let stored = backends.iter().map(|backend| backend.stored_bytes).sum();
     let content = html! {
         (heading("Backends", html! { (bytes(stored)) " stored, replicas included" }, backend_forms::add_dialog(context)?))
-        (super::status::section(&health))
+        (super::status::section(context, &health))
         @for backend in backends.iter().filter(|backend| backend.state() != BackendState::Removed) {
             @let drain = drains.iter().find(|drain| drain.backend == backend.name);
             section.card id=(format!("backend-{}", backend.name)) aria-label=(backend.name) {

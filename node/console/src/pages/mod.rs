@@ -24,6 +24,7 @@ pub(crate) mod placement;
 mod policies;
 mod properties;
 mod reach;
+mod remedies;
 mod replication;
 mod restore;
 mod roles;

@@ -42,8 +42,9 @@ impl Totals {
     }
 }
 
-/// What the page shows besides the status. A part that fails hides no other.
+/// The parts of the page. A part that fails hides no other.
 struct Parts {
+    findings: Html,
     capacity: Result<Html, Problem>,
     totals: Result<Totals, Problem>,
     activity: Result<Activity, Problem>,
@@ -73,6 +74,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         .map_err(Problem::internal)
         .and_then(|read| read.map_err(Problem::from));
     let parts = Parts {
+        findings: super::status::section(context, &redundancy),
         capacity,
         totals,
         activity,
@@ -102,7 +104,7 @@ fn content(status: &ClusterStatus, redundancy: &Health, parts: Parts) -> Html {
     };
     html! {
         (heading("Overview", html! { "Reported by node " (status.answered_by) }, html! {}))
-        (super::status::section(redundancy))
+        (parts.findings)
         (or_notice("The use of the backends is unknown", parts.capacity))
         (or_notice("The traffic is unknown", parts.activity.map(|activity| traffic(&activity))))
         (card_with("Nodes", parts.invite_form, nodes))
@@ -212,6 +214,7 @@ mod tests {
             .summary
             .push("What fits".to_owned());
         let parts = Parts {
+            findings: crate::pages::status::content(&health, |_| true),
             capacity: Err(Problem::internal("No usage")),
             totals: Err(Problem::internal("Bad <row>")),
             activity: Err(Problem::internal("No reports")),

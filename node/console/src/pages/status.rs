@@ -5,10 +5,16 @@ use maud::{Html, html};
 use node_common::findings::groups::{self, Group, Line, Reported};
 use node_common::findings::sentences;
 
+use super::remedies::{self, RemedyLink};
 use super::safety;
-use crate::html::{badge, prose};
+use crate::context::ConsoleContext;
+use crate::html::{badge, name, prose};
 
-pub(super) fn section(health: &Health) -> Html {
+pub(super) fn section(context: &ConsoleContext<'_>, health: &Health) -> Html {
+    content(health, |link| link.is_offered(context))
+}
+
+pub(super) fn content(health: &Health, is_offered: impl Fn(&RemedyLink) -> bool) -> Html {
     let Some(assessment) = &health.assessment else {
         return html! {};
     };
@@ -29,7 +35,7 @@ pub(super) fn section(health: &Health) -> Html {
                 @for line in &assessment.summary { (capitalized(line)) ". " }
                 @if !groups.iter().any(|group| group.is_problem) { "No problems found." }
             }
-            @for group in &groups { (folded(group)) }
+            @for group in &groups { (folded(group, &links(group, &assessment.findings, &is_offered))) }
         }
     }
 }
@@ -46,8 +52,27 @@ fn reported(finding: &StatusFinding) -> Reported<'_> {
     }
 }
 
+/// The controls that end the group's causes.
+fn links(
+    group: &Group<'_>,
+    findings: &[StatusFinding],
+    is_offered: &impl Fn(&RemedyLink) -> bool,
+) -> Vec<RemedyLink> {
+    let is_cause = |finding: &&StatusFinding| {
+        let mut causes = group.causes.iter();
+        causes.any(|line| line.code == finding.code && line.what == finding.what)
+    };
+    let mut links = Vec::new();
+    for link in findings.iter().filter(is_cause).flat_map(remedies::links) {
+        if !links.contains(&link) && is_offered(&link) {
+            links.push(link);
+        }
+    }
+    links
+}
+
 /// One line for the first cause, which unfolds to the other causes, the consequences and the remedy.
-fn folded(group: &Group<'_>) -> Html {
+fn folded(group: &Group<'_>, links: &[RemedyLink]) -> Html {
     let Some((first, others)) = group.causes.split_first() else {
         return html! {};
     };
@@ -66,6 +91,9 @@ fn folded(group: &Group<'_>) -> Html {
                 }
             }
             @if let Some(remedy) = group.remedy { p { (prose(remedy)) } }
+            @if !links.is_empty() {
+                div.controls { @for link in links { a.button href=(link.target) { (name(&link.label)) } } }
+            }
         }
     }
 }
@@ -92,7 +120,7 @@ mod tests {
     fn page(findings: Vec<StatusFinding>) -> String {
         let mut health = Health::default();
         health.assessment.get_or_insert_default().findings = findings;
-        section(&health).into_string()
+        content(&health, |link| link.label != "Edit hidden").into_string()
     }
 
     #[test]
@@ -107,6 +135,24 @@ mod tests {
             assert!(page.contains("no recovery kit &lt;yet&gt;"), "{page}");
             assert_eq!(page.contains("No problems found"), severity == "note");
         }
+    }
+
+    #[test]
+    fn a_cause_links_once_to_each_control_that_is_offered() {
+        let spent = |backend: &str, budget: &str| StatusFinding {
+            code: "budget-spent".to_owned(),
+            severity: "problem".to_owned(),
+            subject: backend.to_owned(),
+            what: format!("{backend} has spent {budget}"),
+            ..StatusFinding::default()
+        };
+        let page = page(vec![
+            spent("east", "egress"),
+            spent("east", "requests"),
+            spent("hidden", "egress"),
+        ]);
+        assert_eq!(page.matches("href=").count(), 1, "{page}");
+        assert!(page.contains("href=\"backend?name=east\""), "{page}");
     }
 
     #[test]
