@@ -5,12 +5,16 @@ use api_admin::proto::{
     GetBackendUsageResponse, Health, ListBackendsRequest, NodeStatus,
 };
 use maud::{Html, html};
+use node_common::findings::Code;
 use node_common::human::{bytes, day, money};
 
-use crate::calls;
 use crate::context::ConsoleContext;
-use crate::html::{badge, bar, card_with, count, table};
+use crate::html::{badge, bar, card_with, count, prose, table};
 use crate::problem::Problem;
+use crate::{backend_forms, calls};
+
+const NO_CURRENCY: &str = "Costs are in the currency of the prices that you entered. To name it, add `cost: {currency: USD}` \
+    with `holdfast admin cluster settings edit`.";
 
 pub(super) async fn section(
     context: &ConsoleContext<'_>,
@@ -24,39 +28,56 @@ pub(super) async fn section(
     let backends = backends?.backends;
     let usage = usage?;
     Ok(html! {
-        (content(&backends, &usage, &health.spaces))
+        (content(&backends, &usage, health, |name| backend_forms::edit_link(context, name)))
         @if let Some(cache) = &usage.cache { (super::cache::card(context, cache, &usage.currency, nodes)) }
     })
 }
 
-fn content(backends: &[Backend], month: &GetBackendUsageResponse, spaces: &[BackendSpace]) -> Html {
+fn content(
+    backends: &[Backend],
+    month: &GetBackendUsageResponse,
+    health: &Health,
+    edit_link: impl Fn(&str) -> Html,
+) -> Html {
     let rows = html! {
         @for backend in backends.iter().filter(|backend| backend.state() != BackendState::Removed) {
             @let usage = month.backends.iter().find(|usage| usage.name == backend.name && !usage.removed);
             tr {
-                th scope="row" { (backend.name) " " (state(backend)) }
-                td.gauges { (space(backend, spaces.iter().find(|space| space.backend == backend.name))) }
+                th scope="row" { a href={ "backends#backend-" (backend.name) } { (backend.name) } (badges(backend, health)) }
+                td.gauges { (space(backend, health.spaces.iter().find(|space| space.backend == backend.name))) }
                 td.gauges { @if let Some(usage) = usage { (budgets(usage)) } }
                 td.number {
                     @if let Some(cost) = usage.and_then(cost) { (cost) } @else { small { "No prices" } }
                 }
+                td { div.controls { (edit_link(&backend.name)) } }
             }
         }
         // They are part of the total, so the rows would not add up without them.
         @for usage in month.backends.iter().filter(|usage| usage.removed) {
             @if let Some(cost) = cost(usage) {
-                tr { th scope="row" { (usage.name) " " (badge("info", "Removed")) } td {} td {} td.number { (cost) } }
+                tr { th scope="row" { (usage.name) " " (badge("info", "Removed")) } td {} td {} td.number { (cost) } td {} }
             }
         }
     };
-    let titles = ["Backend", "Space", "Budgets", ">Cost this month"];
-    card_with("Backends", total_cost(month), table("Backends", &titles, rows))
+    let titles = ["Backend", "Space", "Budgets", ">Cost this month", ""];
+    let backends = html! {
+        (table("Backends", &titles, rows))
+        @if month.cost.is_some() && month.currency.is_empty() { footer { small { (prose(NO_CURRENCY)) } } }
+    };
+    card_with("Backends", total_cost(month), backends)
 }
 
-fn state(backend: &Backend) -> Html {
+fn badges(backend: &Backend, health: &Health) -> Html {
+    let mut findings = health
+        .assessment
+        .iter()
+        .flat_map(|assessment| &assessment.findings);
+    let is_cordoned =
+        findings.any(|found| found.code == Code::BackendCordoned.name() && found.subject == backend.name);
     html! {
-        @if !backend.unusable_from.is_empty() { (badge("bad", "Failing")) }
-        @else if backend.state() != BackendState::Active { (badge("info", format!("{:?}", backend.state()))) }
+        @if !backend.unusable_from.is_empty() { " " (badge("bad", "Failing")) }
+        @if backend.state() != BackendState::Active { " " (badge("info", format!("{:?}", backend.state()))) }
+        @if is_cordoned { " " (badge("warn", "Cordoned")) }
     }
 }
 
@@ -183,7 +204,7 @@ mod tests {
             currency: "EUR".to_owned(),
             cache: None,
         };
-        let page = content(&backends, &month, &[]).into_string();
+        let page = content(&backends, &month, &Health::default(), |_| html! {}).into_string();
         for words in [
             "20 MiB of 40 MiB",
             "&lt;b&gt; 900 of 1,000",
@@ -197,5 +218,26 @@ mod tests {
             assert!(page.contains(words), "{words}: {page}");
         }
         assert_eq!(page.matches("Removed").count(), 1, "{page}");
+        assert!(!page.contains("in the currency of"), "{page}");
+    }
+
+    #[test]
+    fn rows_show_a_cordon_and_link_to_edit_and_costs_state_their_unit() {
+        let backends = ["east", "west"].map(|name| backend(name, BackendState::Active));
+        let month = GetBackendUsageResponse {
+            cost: Some(1.0),
+            ..GetBackendUsageResponse::default()
+        };
+        let cordon = api_admin::proto::StatusFinding {
+            code: Code::BackendCordoned.name().to_owned(),
+            subject: "west".to_owned(),
+            ..Default::default()
+        };
+        let mut health = Health::default();
+        health.assessment.get_or_insert_default().findings.push(cordon);
+        let page = content(&backends, &month, &health, |name| html! { "Edit " (name) }).into_string();
+        let (east, west) = page.split_once("Edit east").unwrap();
+        assert!(!east.contains("Cordoned") && west.contains("Cordoned"), "{page}");
+        assert!(west.contains("in the currency of the prices"), "{page}");
     }
 }
