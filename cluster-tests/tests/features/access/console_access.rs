@@ -1,5 +1,7 @@
 //! Permissions and the access log in the web console, over plain HTTP.
 
+mod rights;
+
 use cluster_tests::admin::admin_at;
 use cluster_tests::node::{ACCESS_KEY, SECRET_KEY};
 use cluster_tests::{Answer, Client, Node, NodeConfig};

@@ -123,7 +123,15 @@ async fn quotes_the_deciding_statement() {
     let decision = explain(&admin, plain).await.unwrap();
     assert_eq!(decision.cause, "policy_deny");
     assert!(decision.reason.starts_with("Statement 2 "), "{decision:?}");
+    assert!(!decision.reason.contains("assumed"), "{decision:?}");
     assert!(decision.statement.unwrap().contains("OnlyTls"));
+    let secure = explain(&admin, request("member", "GetObject", "bucket/public/a"))
+        .await
+        .unwrap();
+    assert!(
+        secure.allowed && secure.reason.contains("assumed TLS"),
+        "{secure:?}"
+    );
     world.finish().await;
 }
 
