@@ -94,7 +94,14 @@ def test_overview_shows_limits_and_folds_problems(ui, cluster):
     expect(code).to_be_hidden()
     ui.page.locator("details").filter(has=code).locator("summary").click()
     expect(code).to_be_visible()
+    ui.sees("in the currency of the prices")
+    expect(ui.row("of 40 MiB")).to_contain_text("Cordoned")
     ui.check()
+    ui.follow("Uncordon one")
+    ui.act("Uncordon", "takes new replicas again", ui.page.locator("#backend-one"))
+    ui.open("")
+    ui.follow("Edit")
+    expect(ui.page.get_by_label("Quota")).to_have_value("40MiB")
 
 
 def test_invited_node_joins(ui, cluster, bucket):
