@@ -43,6 +43,10 @@ pub(crate) async fn download(context: &ConsoleContext<'_>) -> Result<Reply, Prob
         return Err(Error::AccessDenied.into());
     }
     context.store.admit()?;
+    // A bucket that cannot be opened gets an error page instead of an archive of omissions.
+    if bucket.alias().is_none() {
+        context.store.rights(&bucket).await?;
+    }
     let name = format!(
         "{}.zip",
         Some(file_name(prefix))
