@@ -90,7 +90,7 @@ def test_download_selected(ui, s3, bucket):
     ui.open(f"browse?bucket={bucket}")
     select(ui, "a", "sub/")
     with zipfile.ZipFile(ui.download(button(ui.page, "Download selected"))) as archive:
-        assert archive.namelist() == ["a", "sub/c"]
+        assert archive.namelist() == ["a", "sub/", "sub/c"]
 
 
 def test_new_folder(ui, s3, bucket):
@@ -98,7 +98,7 @@ def test_new_folder(ui, s3, bucket):
     ui.act("New folder", "Name: enter a name", fields={"new_folder": ".."})
     ui.check()
     ui.cancel()
-    ui.act("New folder", "Folder created", fields={"new_folder": "reports"})
+    ui.act("New folder", "Folder created", fields={"new_folder": "/reports"})
     ui.sees("Nothing here yet")
     assert keys(s3, bucket) == ["f/reports/"]
 

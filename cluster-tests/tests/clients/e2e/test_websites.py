@@ -50,10 +50,25 @@ def test_console_publishes_and_unpublishes(ui, visit, s3, bucket, site):
     assert error_code(s3.get_bucket_policy, Bucket=bucket) == "NoSuchBucketPolicy"
 
 
+def test_publish_reports_what_a_visitor_gets(ui, s3, bucket, site):
+    def publish(**fields):
+        return ui.post("publish-website", bucket=bucket, **fields)
+
+    assert publish(public="on", index="/index.html", error="/404.html").json()["message"] == "Website published."
+    assert ui.post("bucket-private", bucket=bucket).ok
+    ui.open(f"properties?bucket={bucket}")
+    ui.sees("Not public")
+    ui.act("Publish", "Website saved, but", fields={})
+    expect(ui.page.locator("#result")).to_contain_text("Visitors get 403")
+    ui.check()
+    assert "Upload it" in publish(public="on", index="missing.html").json()["details"]
+    assert publish(index="docs/index.html").text().startswith("Invalid index:")
+
+
 def test_console_keeps_the_access_of_an_existing_website(ui, s3, bucket):
     s3.put_bucket_website(Bucket=bucket, WebsiteConfiguration={"IndexDocument": {"Suffix": "index.html"}})
     ui.open(f"properties?bucket={bucket}")
-    ui.act("Publish", "Website published.", fields={"error": "404.html"})
+    ui.act("Publish", "Website saved, but", fields={"error": "404.html"})
     assert s3.get_bucket_website(Bucket=bucket)["ErrorDocument"] == {"Key": "404.html"}
     assert error_code(s3.get_bucket_policy, Bucket=bucket) == "NoSuchBucketPolicy"
 
@@ -69,7 +84,7 @@ def test_console_keeps_the_access_of_an_undeleted_website(ui, cluster, s3, bucke
     cluster.admin("undelete", bucket, "--at", at, "--bucket-only", "--yes")
     ui.open(f"properties?bucket={bucket}")
     expect(ui.page.locator("body")).to_contain_text("may have been a website")
-    ui.act("Publish", "Website published.", fields={})
+    ui.act("Publish", "Website saved, but", fields={})
     assert error_code(s3.get_bucket_policy, Bucket=bucket) == "NoSuchBucketPolicy"
 
 

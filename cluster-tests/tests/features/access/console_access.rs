@@ -4,7 +4,7 @@ mod rights;
 
 use cluster_tests::admin::admin_at;
 use cluster_tests::node::{ACCESS_KEY, SECRET_KEY};
-use cluster_tests::{Answer, Client, Node, NodeConfig};
+use cluster_tests::{Answer, Client, Node, NodeConfig, Rng};
 use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -209,13 +209,10 @@ async fn a_zip_names_the_denied_object() {
     let (node, ui) = start().await;
     deny_on_b(&node, "s3:GetObject").await;
     let zip = ui.get("zip", &[]).await;
-    assert!(!zip.text().contains("content b"));
+    // Contents are compressed. The name of an entry follows a zero byte of its header.
+    assert!(!zip.text().contains("\0f/b"));
     let end_record = "PK\x05\x06";
-    assert_shows(
-        zip,
-        200,
-        &["content c", "NOT-INCLUDED.txt", "\"f/b\"", end_record],
-    );
+    assert_shows(zip, 200, &["\0f/c", "\0NOT-INCLUDED.txt", end_record]);
     assert_logged(&node, "GetObject", "f/b", 403).await;
     assert_logged(&node, "GetObject", "f/c", 200).await;
 }
@@ -353,7 +350,7 @@ async fn downloads_count_against_their_users_share() {
     node.waive_audit("the test is about admission");
     fill(&node).await;
     node.client()
-        .put("/files/f/a", vec![7_u8; 8 << 20])
+        .put("/files/f/a", Rng::new(7).bytes(8 << 20))
         .await
         .expect(200);
     let ui = Session::open(&node, ACCESS_KEY, SECRET_KEY).await;

@@ -483,7 +483,8 @@ rows:
     fallback: GetObject
     shows: exists
     facts: {Prefix: f/a, Delimiter: /, MaxKeys: 1}
-  - {name: ui/zip, request: "GET /ui/zip?bucket=$BUCKET&prefix=f/", needs: [GetObject], shows: secret-content}
+  # The content of a ZIP entry is compressed. Its name follows a zero byte of its header.
+  - {name: ui/zip, request: "GET /ui/zip?bucket=$BUCKET&prefix=f", needs: [GetObject], shows: "\0f/a"}
   - {name: ui/zip, request: "GET /ui/zip?bucket=$BUCKET&prefix=f/", needs: [ListBucket], facts: &folder {Prefix: f/, MaxKeys: 1000}}
   - name: ui/browse
     request: "GET /ui/browse?bucket=$BUCKET&prefix=f/"
@@ -543,6 +544,24 @@ rows:
     decided_earlier: *new-object
   - {name: ui/data, request: "GET /ui/data?bucket=$BUCKET&key=new&upload=$UPLOAD", needs: [ListMultipartUploadParts], fixture: Upload}
   - {name: ui/data, request: "DELETE /ui/data?bucket=$BUCKET&key=new&upload=$UPLOAD", needs: [AbortMultipartUpload], fixture: Upload}
+  - name: ui/browse
+    request: "GET /ui/browse?bucket=$BUCKET"
+    needs: [ListBucketMultipartUploads]
+    fixture: Upload
+    facts: {MaxKeys: 1}
+    decided_earlier: [Prefix]
+    shows: Incomplete uploads
+  - name: ui/uploads
+    request: "GET /ui/uploads?bucket=$BUCKET&prefix=n"
+    needs: [ListBucketMultipartUploads]
+    fixture: Upload
+    facts: {Prefix: n, MaxKeys: 50}
+  - {name: ui/uploads, request: "GET /ui/uploads?bucket=$BUCKET", needs: [ListMultipartUploadParts], fixture: Upload, shows: ">14 B<"}
+  - name: ui/abort-upload
+    request: "POST /ui/abort-upload?bucket=$BUCKET&key=new&upload=$UPLOAD"
+    needs: [AbortMultipartUpload]
+    fixture: Upload
+    watch: "/$BUCKET/new?uploadId=$UPLOAD"
 
   # The console: actions
   - {name: ui/data, request: "DELETE /ui/data?bucket=$BUCKET&key=f/a", needs: [DeleteObject], variants: [*plain, *ui-version]}
@@ -578,6 +597,7 @@ rows:
     facts: {CreatesObject: true, CopySource: $BUCKET/f/a, MetadataDirective: COPY, RequestTag: blue, RequestTagKeys: team,
       IfNoneMatch: "*"}
   - {name: ui/move, request: "POST /ui/move?bucket=$BUCKET&key=f/a&to_bucket=$BUCKET&to=g/", needs: [GetObjectAcl], fixture: Shared}
+  - {name: ui/move, request: "POST /ui/move?bucket=$BUCKET&key=f/a&to_bucket=$BUCKET&to=g/", needs: [GetObjectRetention, GetObjectLegalHold]}
   - name: ui/move
     request: "POST /ui/move?bucket=$BUCKET&key=f/a&to_bucket=$BUCKET&to=g/"
     needs: [PutObject, PutObjectTagging, PutObjectAcl]
@@ -595,9 +615,9 @@ rows:
 
   # The console: selections
   - name: ui/zip
-    request: "GET /ui/zip?bucket=$BUCKET&prefix=f/&item:a"
+    request: "GET /ui/zip?bucket=$BUCKET&item:f/a"
     needs: [GetObject]
-    shows: secret-content
+    shows: "\0f/a"
   - name: ui/delete-selected
     request: "POST /ui/delete-selected?bucket=$BUCKET&prefix=f/&item:a"
     needs: [DeleteObject]
