@@ -228,6 +228,7 @@ def test_provider_is_chosen_for_all_objects(ui, cluster, cloud, s3, bucket):
     ui.sees("Backends chosen")
     eventually(lambda: [cluster.backend(name)["replicas"] for name in ["one", "cloud"]] == [0, 1], "the object to move")
     expect(ui.page.locator("#placement dd").first).to_have_text("cloud")
+    assert ui.post("drain", name="cloud", on="1").text().endswith("or click “Choose backends”")
 
 
 def test_provider_is_drained_and_removed(visit, ui, cluster, cloud):

@@ -28,12 +28,15 @@ const REFUSALS: [(&str, &str, &str); 16] = [
 
 /// Phrases and their replacements.
 #[rustfmt::skip]
-const PHRASES: [(&str, &str); 7] = [
+const PHRASES: [(&str, &str); 9] = [
     ("raise the bucket's quota_bytes", "have an admin raise the quota on the bucket's Properties page"),
     ("raise their quota_bytes", "raise their quotas"),
     ("lower its quota_bytes", "lower its quota"),
     ("the backends' max_object_size", "the backends' limit on the size of an object"),
     ("AllowedOrigin and AllowedHeader may have at most one wildcard", "An origin or a request header may have at most one *"),
+    ("storage class STANDARD would have too few backends or failure domains; first add a backend to the class, or change it with \
+      `holdfast admin classes set`", "objects would have too few backends or failure domains; first add one, or click “Choose backends”"),
+    ("add one, or lower replication.factor", "add another backend first, or lower the factor in the cluster settings"),
     // In warnings.
     ("alerts.url: ", "The webhook URL "),
     ("alerts.heartbeat_url: ", "The heartbeat URL "),
