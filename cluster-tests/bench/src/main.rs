@@ -47,7 +47,7 @@ struct SuiteArguments {
     /// The holdfast binary to test. The slow-disk benchmark needs holdfast-powercut in the same directory.
     #[arg(long)]
     holdfast: PathBuf,
-    /// An earlier holdfast binary, which minio, speed, peers, counts and idle measure too.
+    /// An earlier holdfast binary, which minio, speed, features, peers, counts and idle measure too.
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// The binary that measures metadata size, from the same build.
@@ -77,7 +77,7 @@ struct SuiteArguments {
     /// Run only these rows of the peers and speed benchmarks (comma-separated).
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Row::value_variants().to_vec())]
     rows: Vec<Row>,
-    /// Run only these servers in the peers benchmark (comma-separated). Without minio, speed omits it too.
+    /// Run only these servers in the peers benchmark (comma-separated). Without minio, speed and features omit it too.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Server::value_variants().to_vec())]
     servers: Vec<Server>,
     /// Connect to Holdfast and MinIO over TLS in the speed benchmark.
@@ -86,7 +86,7 @@ struct SuiteArguments {
     /// Run only these rows of the distant benchmark (comma-separated).
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = DistantRow::value_variants().to_vec())]
     distant_rows: Vec<DistantRow>,
-    /// The network of the distant benchmark.
+    /// The network of the distant and features benchmarks.
     #[arg(long, value_enum, default_value_t = Profile::Regional)]
     profile: Profile,
     /// Size in MiB of a large body sent to a provider or erasure-coded, and of the total data moved by repair, drain
@@ -183,6 +183,8 @@ fn keep_logs(plan: &Plan, out: &std::path::Path) {
     }
     for (folder, prefix) in [
         ("savings", ""),
+        ("features-disks/init", "features-disks-"),
+        ("features-providers/init", "features-providers-"),
         ("distant/init", "distant-"),
         ("distant-copies/init", "distant-copies-"),
         ("distant-cache/init", "distant-cache-"),

@@ -1,15 +1,12 @@
-//! The cost of tracing, policies, key rotation, pass-through and the console. Each measurement has nodes of its own.
+//! The cost of tracing, policies and pass-through. Each measurement has nodes of its own.
 
 mod teams;
 
 use std::io;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use cluster_tests_kit::wait;
 use serde_json::{Value, json};
 
 use crate::cpu::CpuClock;
@@ -18,8 +15,7 @@ use crate::presign::Presigner;
 use crate::report::{Figure, Goal, Report, median};
 use crate::servers::{Holdfast, HoldfastSetup, directory, output};
 use crate::suite::{
-    ACCESS_KEY, BUCKET, CLIENTS, KIB_4, Part, Plan, SECRET_KEY, SuiteError, checked, million_key, noise,
-    object,
+    ACCESS_KEY, BUCKET, CLIENTS, KIB_4, Part, Plan, SECRET_KEY, SuiteError, checked, noise, object,
 };
 
 /// The objects that GETs choose from.
@@ -34,15 +30,8 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     if plan.parts.contains(&Part::Teams) {
         teams::run(plan, report)?;
     }
-    if plan.parts.contains(&Part::Keys) {
-        keys(plan, report, READ_OBJECTS)?;
-        keys(plan, report, (plan.objects / 10).max(READ_OBJECTS))?;
-    }
     if plan.parts.contains(&Part::PassThrough) {
         crate::pass_through::run(plan, report)?;
-    }
-    if plan.parts.contains(&Part::Console) {
-        console(plan, report)?;
     }
     Ok(())
 }
@@ -185,148 +174,5 @@ fn tracing(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
             }),
         });
     }
-    Ok(())
-}
-
-fn keys(plan: &Plan, report: &mut Report, objects: usize) -> Result<(), SuiteError> {
-    let name = format!("keys-{objects}");
-    let subject = Subject::start(plan, &name, "old", "")?;
-    subject.fill(objects)?;
-    let previous = format!("  previous_keys: ['file:{}/old']", subject.folder.display());
-    subject.node.stop()?;
-    let subject = Subject::start(plan, &name, "new", &previous)?;
-    let began = Instant::now();
-    let is_rotated = || {
-        subject
-            .admin("keys list")
-            .ok()
-            .filter(|list| list["master_keys"][0]["safe_to_drop"] == true)
-    };
-    wait::blocking(Duration::from_secs(60), Duration::from_millis(20), is_rotated)
-        .ok_or_else(|| SuiteError::Stuck("the master key is not rotated".to_owned()))?;
-    let mut add = |name: &str, value, unit, goal, detail| {
-        report.add(Figure {
-            name: format!("{name}, {objects} objects"),
-            value,
-            unit,
-            goal,
-            detail,
-        });
-    };
-    add(
-        "master key rotation",
-        began.elapsed().as_secs_f64(),
-        "s",
-        Goal::None,
-        json!(null),
-    );
-
-    let backend_requests = || subject.node.metric_sum("s3o_backend_requests_total");
-    let (stop, before) = (Arc::new(AtomicBool::new(false)), backend_requests());
-    let (rotated, seconds, traffic) = std::thread::scope(|scope| {
-        let (traffic, began) = (
-            scope.spawn(|| subject.read(Until::Told(Arc::clone(&stop)))),
-            Instant::now(),
-        );
-        let (rotated, seconds) = (subject.admin("keys rotate --all"), began.elapsed().as_secs_f64());
-        stop.store(true, Ordering::Relaxed);
-        (rotated, seconds, traffic.join())
-    });
-    let (rotated, traffic) = (rotated?, traffic.map_err(|_| SuiteError::Generator)??);
-    if rotated[0]["data_keys"] != objects {
-        return Err(SuiteError::Stuck(format!(
-            "not all data keys are rewrapped: {rotated}"
-        )));
-    }
-    let extra = backend_requests() - before - traffic.ok as f64;
-    add(
-        "bucket key rotation beside GETs",
-        seconds,
-        "s",
-        Goal::Under(30.0),
-        json!(traffic),
-    );
-    add(
-        "backend requests of that rotation",
-        extra,
-        "requests",
-        Goal::Under(100.0),
-        json!(null),
-    );
-    Ok(())
-}
-
-fn console(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
-    let subject = Subject::start(
-        plan,
-        "console",
-        "key",
-        "ui: {enabled: true, admin_key: root, admin_secret: password}",
-    )?;
-    subject.send("PUT", vec![format!("/{BUCKET}")], 0, Until::AllSent)?;
-    subject.send(
-        "PUT",
-        (0..plan.objects).map(million_key).collect(),
-        100,
-        Until::AllSent,
-    )?;
-    let curl = |arguments: &[&str], page: &str| {
-        let (mut command, cookies) = (Command::new("curl"), subject.folder.join("cookies"));
-        command
-            .args([
-                "--silent",
-                "--fail",
-                "--noproxy",
-                "*",
-                "-o",
-                "/dev/null",
-                "-w",
-                "%{time_total}",
-            ])
-            .args(arguments);
-        command
-            .arg("-b")
-            .arg(&cookies)
-            .arg("-c")
-            .arg(&cookies)
-            .arg(format!("http://{}/ui/{page}", subject.node.address));
-        Ok::<_, SuiteError>(
-            1e3 * String::from_utf8_lossy(&output(&mut command)?)
-                .parse::<f64>()
-                .map_err(io::Error::other)?,
-        )
-    };
-    curl(&["-d", "access_key=root&secret_key=password"], "login")?;
-    let key = million_key(plan.objects / 2).replacen(&format!("/{BUCKET}/"), "", 1);
-    let of_bucket = [
-        "browse?prefix=m/",
-        "browse?prefix=m/0500/",
-        "browse?flat=on",
-        "browse?prefix=m/&versions=on",
-        &format!("object?key={key}"),
-    ]
-    .map(|page| format!("{page}&bucket={BUCKET}"));
-    let sections = [
-        "",
-        "buckets",
-        "backends",
-        "users",
-        "encryption",
-        "jobs",
-        "settings",
-        "logs?kind=requests",
-    ];
-    let mut pages = serde_json::Map::new();
-    for page in sections.into_iter().chain(of_bucket.iter().map(String::as_str)) {
-        let times = (0..5).map(|_| curl(&[], page)).collect::<Result<Vec<_>, _>>()?;
-        pages.insert(page.to_owned(), times.into_iter().fold(0.0, f64::max).into());
-    }
-    report.add(Figure {
-        name: format!("slowest console page, {} objects", plan.objects),
-        value: pages.values().filter_map(Value::as_f64).fold(0.0, f64::max),
-        unit: "ms",
-        goal: Goal::Under(100.0),
-        detail: pages.into(),
-    });
     Ok(())
 }

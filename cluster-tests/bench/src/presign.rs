@@ -45,7 +45,20 @@ impl Presigner {
 
     /// The request target (path and query) of `method` on `path` with the given query parameters.
     pub(crate) fn target(&self, method: &str, path: &str, query: &[(&str, &str)]) -> String {
-        let headers = sigv4::headers(&[("host", self.host.as_str())]);
+        self.target_with_headers(method, path, query, &[])
+    }
+
+    /// Like [`target`](Self::target). The request must also send `headers`.
+    pub(crate) fn target_with_headers(
+        &self,
+        method: &str,
+        path: &str,
+        query: &[(&str, &str)],
+        headers: &[(&str, &str)],
+    ) -> String {
+        let mut signed = vec![("host", self.host.as_str())];
+        signed.extend_from_slice(headers);
+        let headers = sigv4::headers(&signed);
         let mut query = query.to_vec();
         if let Some(token) = &self.session_token {
             query.push(("X-Amz-Security-Token", token.as_str()));

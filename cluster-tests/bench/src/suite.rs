@@ -44,16 +44,15 @@ pub(crate) enum Part {
     Tracing,
     /// CPU cost of 5,000 users, and of ten policies on the caller, per 4 KiB GET.
     Teams,
-    /// Time to rotate the master key and a bucket key.
-    Keys,
     /// Latency, connections and memory of pass-through buckets.
     PassThrough,
-    /// Time to render the console's pages with a large bucket.
-    Console,
     /// One and three nodes over MinIO: throughput and CPU per request, compared with direct access.
     Minio,
     /// The speed targets: three nodes beside MinIO with SSE-S3 and the raw disk. Needs user namespaces.
     Speed,
+    /// Each feature through S3, the CLI and the console, on disks and at distant providers, beside one MinIO.
+    #[value(aliases = ["console", "keys"])]
+    Features,
     /// 1,000 uploads and 2,000 downloads at 16 KiB/s on one of three nodes: failures, memory and a small GET's p99.
     SlowClients,
     /// The cluster that `holdfast init` sets up, compared with MinIO and SeaweedFS. Needs user namespaces.
@@ -148,7 +147,7 @@ pub(crate) struct Plan {
     pub(crate) tls: bool,
     /// The rows of [`Part::Distant`].
     pub(crate) distant_rows: Vec<DistantRow>,
-    /// The network of [`Part::Distant`].
+    /// The network of [`Part::Distant`] and [`Part::Features`].
     pub(crate) profile: Profile,
     /// MiB of a long body that goes to a provider, and of all that repair and drain move.
     pub(crate) mebibytes: usize,

@@ -96,3 +96,42 @@ fn bucket_comparisons_give_their_figures() {
     assert_eq!(report.lines().count(), 14 + 10 + 8, "{report}");
     assert!(!report.contains("NaN"), "{report}");
 }
+
+#[test]
+#[ignore = "takes minutes, and needs MinIO and `cargo build --workspace --bins`"]
+fn features_times_every_interface() {
+    let binary = cluster_tests_kit::build::binary("holdfast-bench").unwrap();
+    let build = binary.parent().unwrap();
+    let arguments = "suite --holdfast ./holdfast --state-size unused --out bench-smoke-features --objects 200 --only features";
+    let mut bench = Command::new(build.join("holdfast-bench"));
+    bench.current_dir(build).args(arguments.split(' '));
+    assert!(bench.status().unwrap().success());
+    let report = std::fs::read_to_string(build.join("bench-smoke-features/report.txt")).unwrap();
+    for expected in [
+        "| Holdfast, disks | Holdfast, providers | MinIO |",
+        "| S3: CopyObject, other bucket | 12 MB |",
+        "| CLI: undelete | 50 keys |",
+        "| Console: page overview | 100 keys |",
+        "| CLI: keys rotate-master |",
+    ] {
+        assert!(report.contains(expected), "{report}");
+    }
+    assert!(!report.contains("failed"), "{report}");
+}
+
+#[test]
+#[ignore = "needs MinIO, user namespaces and `cargo build --workspace --bins`"]
+fn speed_runs_over_tls() {
+    let binary = cluster_tests_kit::build::binary("holdfast-bench").unwrap();
+    let build = binary.parent().unwrap();
+    let arguments = "suite --holdfast ./holdfast --state-size unused --out bench-smoke-tls --seconds 1 --rounds 1 \
+                     --only speed --tls --rows get-1m-first,put-8m";
+    let mut bench = Command::new(build.join("holdfast-bench"));
+    bench.current_dir(build).args(arguments.split(' '));
+    assert!(bench.status().unwrap().success());
+    let report = std::fs::read_to_string(build.join("bench-smoke-tls/report.txt")).unwrap();
+    for row in ["GET 1 MiB, 8 clients, first read", "PUT 8 MiB, 8 clients"] {
+        assert!(report.contains(&format!("{row}, TLS, of MinIO")), "{report}");
+    }
+    assert!(!report.contains("NaN"), "{report}");
+}

@@ -3,6 +3,7 @@
 //! Unless [`InitOptions`] say otherwise, it serves plain HTTP, like the servers that it is compared with.
 
 use std::fs::{self, File};
+use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -25,10 +26,13 @@ use crate::suite::SuiteError;
 const LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 
-/// Options of `holdfast init`.
-#[derive(Clone, Copy, Default)]
+/// Options of `holdfast init`, and additions to what it writes.
+#[derive(Clone, Default)]
 pub(super) struct InitOptions {
     pub(super) tls: bool,
+    pub(super) console: bool,
+    /// Lines of YAML that are appended to each node's configuration file.
+    pub(super) node_settings: [String; 3],
 }
 
 /// Three running nodes with an empty [`BUCKET`].
@@ -48,7 +52,7 @@ pub(super) struct Machine {
     admin: SocketAddr,
     /// `None` for a baseline of release 0.7.0 or earlier, which has plain HTTP and metrics on the S3 port by default.
     metrics: Option<SocketAddr>,
-    options: InitOptions,
+    has_tls: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,9 +104,13 @@ impl InitCluster {
             peer: addresses[3 + number],
             admin: addresses[6 + number],
             metrics: has_metrics_option.then_some(addresses[9 + number]),
-            options,
+            has_tls: options.tls,
         });
-        let signer = set_up(binary, &machines)?;
+        let signer = set_up(binary, &machines, &options)?;
+        for (machine, lines) in machines.iter().zip(&options.node_settings) {
+            let mut file = File::options().append(true).open(machine.config())?;
+            file.write_all(lines.as_bytes())?;
+        }
         let mut nodes = Vec::new();
         for machine in &machines {
             nodes.push(machine.serve(launcher(&machine.folder))?);
@@ -184,6 +192,13 @@ impl InitCluster {
             .try_for_each(|machine| fs::remove_dir_all(&machine.folder))
     }
 
+    /// The password of the login `admin`, if `init` has set up the console.
+    pub(super) fn console_password(&self) -> Option<String> {
+        let printed = self.machines[0].read("setup.log");
+        let (_, rest) = printed.split_once(" and the password ")?;
+        rest.lines().next().map(str::to_owned)
+    }
+
     pub(super) fn leader_endpoint(&self) -> Result<Endpoint, SuiteError> {
         let address = self.leader()?.address;
         let leader = self.nodes.iter().find(|node| node.address == address);
@@ -220,14 +235,14 @@ impl Machine {
         command
     }
 
-    fn config(&self) -> PathBuf {
+    pub(super) fn config(&self) -> PathBuf {
         self.folder.join("config/config.yaml")
     }
 
     fn serve(&self, command: Command) -> Result<Holdfast, SuiteError> {
         let mut node = Holdfast::serve(command, &self.config(), &self.folder, self.s3)?;
         node.metrics_address = self.metrics.unwrap_or(self.s3);
-        if self.options.tls {
+        if self.has_tls {
             node.tls = Some(trusting(&self.folder.join("config/keys/ca.crt"))?);
         }
         Ok(node)
@@ -262,10 +277,11 @@ impl Machine {
 }
 
 /// Writes the nodes' configurations, and returns a signer with the S3 key that `init` prints.
-fn set_up(binary: &Path, machines: &[Machine; 3]) -> Result<Presigner, SuiteError> {
+fn set_up(binary: &Path, machines: &[Machine; 3], options: &InitOptions) -> Result<Presigner, SuiteError> {
     let [first, others @ ..] = machines;
     let mut init = vec!["init"];
-    if first.options.tls {
+    init.extend(options.console.then_some("--console"));
+    if options.tls {
         init.push("--tls");
     } else {
         init.extend(first.metrics.map(|_| "--no-tls"));

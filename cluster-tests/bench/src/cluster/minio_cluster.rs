@@ -21,7 +21,7 @@ const PORTS: [u16; 3] = [9001, 9002, 9003];
 /// Succeeds once the other two nodes form a write quorum, so no round starts with a drive offline.
 const HEALTH: &str = "/minio/health/cluster?maintenance=true";
 /// A name and 32 bytes in Base64, for the built-in KMS.
-pub(super) const KMS_KEY: &str = "bench:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
+const KMS_KEY: &str = "bench:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 const START_LIMIT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(100);
 

@@ -2,12 +2,15 @@
 //! recovery from a node failure.
 
 mod buckets;
+mod client;
 mod compare;
 mod counts;
 mod distant;
 mod faults;
+mod features;
 mod growth;
 mod history;
+mod http;
 mod idle;
 mod init_cluster;
 mod kms;
@@ -28,6 +31,7 @@ mod slow_disk;
 mod small_objects;
 mod speed;
 mod store;
+mod webhook;
 mod workloads;
 
 use std::net::SocketAddr;
@@ -63,6 +67,9 @@ pub(crate) fn run(plan: &Plan, report: &mut Report) -> Result<(), SuiteError> {
     }
     if wanted(Part::Speed) {
         speed::measure(plan, report)?;
+    }
+    if wanted(Part::Features) {
+        features::measure(plan, report)?;
     }
     if wanted(Part::SlowClients) {
         slow_clients::measure(plan, report)?;

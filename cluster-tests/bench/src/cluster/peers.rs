@@ -28,7 +28,7 @@ use crate::suite::{KIB_4, MIB, Plan, SuiteError};
 const MIN_SECONDS: u64 = 10;
 /// Peak memory of a Holdfast node, in MiB.
 const MEMORY: Goal = Goal::Under(256.0);
-pub(super) const SSE_S3: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
+const SSE_S3: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
     <SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
 
 /// A column of the table.

@@ -230,7 +230,10 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
 }
 
 fn init_options(plan: &Plan) -> InitOptions {
-    InitOptions { tls: plan.tls }
+    InitOptions {
+        tls: plan.tls,
+        ..InitOptions::default()
+    }
 }
 
 /// Reads the only object of a new cluster through each of the [`SERVING_NODES`].

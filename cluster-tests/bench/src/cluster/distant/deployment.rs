@@ -5,7 +5,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use cluster_tests_kit::wait;
-use cluster_tests_provider::{REGION, RealServer};
 use serde_json::{Value, json};
 
 use super::client::Client;
@@ -62,7 +61,13 @@ impl<'a> Deployment<'a> {
         let mut backends = settings["backends"].as_array().cloned().unwrap_or_default();
         let disks = backends.iter().filter_map(|disk| disk["name"].as_str());
         deployment.disks = disks.map(str::to_owned).collect();
-        backends.extend(providers.all.iter().chain(&offsite.all).map(backend_settings));
+        backends.extend(
+            providers
+                .all
+                .iter()
+                .chain(&offsite.all)
+                .map(Provider::backend_settings),
+        );
 
         let provider_names: Vec<_> = providers.all.iter().map(|provider| &provider.name).collect();
         let disks_and_offsite: Vec<_> = deployment.disks.iter().chain([&deployment.offsite]).collect();
@@ -190,18 +195,4 @@ impl BackendList {
 
 fn is_usable(row: &Value) -> bool {
     row["state"] == "active" && row["unusable_from"] == json!([])
-}
-
-fn backend_settings(provider: &Provider) -> Value {
-    json!({
-        "name": provider.name,
-        "endpoint": format!("http://{}", provider.relay.address),
-        "region": REGION,
-        "bucket": provider.name,
-        "access_key_id": RealServer::ACCESS_KEY,
-        "secret_access_key": RealServer::SECRET_KEY,
-        "force_path_style": true,
-        // The default over TLS, and what the direct client sends.
-        "unsigned_payload": true,
-    })
 }

@@ -5,7 +5,6 @@
 //! background [`copies`] follow. All these rows run with the read cache off, and the [`cache`] has rows of its own.
 
 mod cache;
-mod client;
 mod comparison;
 mod copies;
 mod deployment;
@@ -19,12 +18,13 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
+use super::client;
 use crate::report::Report;
 use crate::suite::{MIB, Plan, SuiteError};
 use cache::CacheRows;
 use comparison::Comparison;
 use copies::CopyRows;
-use providers::ProviderHost;
+pub(super) use providers::ProviderHost;
 use relay::Conditions;
 use requests::RequestRows;
 

@@ -4,9 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_tests_provider::RealServer;
+use cluster_tests_provider::{REGION, RealServer};
+use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
+use super::Profile;
 use super::client::Client;
 use super::relay::{Conditions, Link, Relay};
 use super::traffic::Traffic;
@@ -18,7 +20,7 @@ use crate::suite::{Plan, SuiteError};
 const KEEP_ALIVE: Duration = Duration::from_secs(400);
 
 /// MinIO, and the threads of the relays.
-pub(super) struct ProviderHost {
+pub(in crate::cluster) struct ProviderHost {
     runtime: Runtime,
     minio: RealServer,
 }
@@ -31,14 +33,14 @@ pub(super) struct Providers {
 }
 
 #[derive(Clone)]
-pub(super) struct Provider {
+pub(in crate::cluster) struct Provider {
     /// The name of its bucket, and of its backend in a cluster.
     pub(super) name: String,
     pub(super) relay: Arc<Relay>,
 }
 
 impl ProviderHost {
-    pub(super) fn start(plan: &Plan) -> Result<Self, SuiteError> {
+    pub(in crate::cluster) fn start(plan: &Plan) -> Result<Self, SuiteError> {
         std::fs::create_dir_all(&plan.memory)?;
         Ok(Self {
             runtime: Runtime::new()?,
@@ -59,6 +61,25 @@ impl ProviderHost {
         }
         Ok(Providers { link, all })
     }
+
+    /// Creates one empty provider, behind a link of its own.
+    pub(in crate::cluster) fn create_one(
+        &self,
+        name: &str,
+        profile: Profile,
+    ) -> Result<Provider, SuiteError> {
+        Ok(self.create(&[name], profile.conditions())?.all.remove(0))
+    }
+
+    /// Like [`create`](Self::create), and returns their entries in `backends`.
+    pub(in crate::cluster) fn create_backends(
+        &self,
+        names: &[&str],
+        profile: Profile,
+    ) -> Result<Vec<Value>, SuiteError> {
+        let providers = self.create(names, profile.conditions())?;
+        Ok(providers.all.iter().map(Provider::backend_settings).collect())
+    }
 }
 
 impl Providers {
@@ -69,8 +90,23 @@ impl Providers {
 }
 
 impl Provider {
-    pub(super) fn client(&self) -> Client {
+    pub(in crate::cluster) fn client(&self) -> Client {
         minio_client(self.relay.address, &self.name)
+    }
+
+    /// Its entry in `backends`.
+    pub(in crate::cluster) fn backend_settings(&self) -> Value {
+        json!({
+            "name": self.name,
+            "endpoint": format!("http://{}", self.relay.address),
+            "region": REGION,
+            "bucket": self.name,
+            "access_key_id": RealServer::ACCESS_KEY,
+            "secret_access_key": RealServer::SECRET_KEY,
+            "force_path_style": true,
+            // The default over TLS, and what the direct client sends.
+            "unsigned_payload": true,
+        })
     }
 }
 

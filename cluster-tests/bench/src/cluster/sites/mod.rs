@@ -1,7 +1,6 @@
 //! Replication and notification rules on the cluster that `holdfast init` sets up: their cost, lag and drain rate.
 
 mod rule;
-mod webhook;
 
 use std::fs;
 use std::path::Path;
@@ -12,18 +11,15 @@ use serde_json::{Value, json};
 
 use super::init_cluster::InitCluster;
 use super::store::Store;
+use super::webhook::{NOTIFICATION_RULE, Webhook};
 use crate::report::{Figure, Goal, Report};
 use crate::servers::output;
 use crate::suite::{Plan, SuiteError};
 use rule::Rule;
-use webhook::Webhook;
 
 /// Each bucket with a rule is named after it.
 const REPLICATION: &str = "replication";
 const NOTIFICATION: &str = "notification";
-const NOTIFICATION_RULE: &str = "<NotificationConfiguration><QueueConfiguration>\
-    <Queue>arn:minio:sqs::hook:webhook</Queue><Event>s3:ObjectCreated:*</Event>\
-    </QueueConfiguration></NotificationConfiguration>";
 /// Objects that rclone copies at a time: as many as the replication job.
 const TRANSFERS: &str = "32";
 

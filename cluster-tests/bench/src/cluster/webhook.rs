@@ -10,6 +10,10 @@ use serde_json::Value;
 
 use crate::cluster::store::KEY_DIGITS;
 
+/// Sends new objects to the target `hook`.
+pub(super) const NOTIFICATION_RULE: &str = "<NotificationConfiguration><QueueConfiguration>\
+    <Queue>arn:minio:sqs::hook:webhook</Queue><Event>s3:ObjectCreated:*</Event>\
+    </QueueConfiguration></NotificationConfiguration>";
 const MAX_REQUEST_BYTES: u64 = 128 << 10;
 
 /// Listens until the process ends.

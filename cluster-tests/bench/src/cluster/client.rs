@@ -1,42 +1,39 @@
 //! A blocking S3 client for one bucket. Unlike the load generator, it keeps response bodies and verifies them.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::ops::Range;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use super::relay::lock;
-use crate::cluster::HOST;
+use super::HOST;
+use super::http::{HttpClient, Response, content_length, header};
 use crate::presign::Presigner;
 use crate::suite::{MIB, SuiteError};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
 /// The default part size of aws-cli. It sends ten parts at a time, which is more than any object here has.
 const PART: usize = 8 * MIB;
-
-type Connection = BufReader<TcpStream>;
 
 /// Requests return their duration, which leaves out signing and verification.
 pub(super) struct Client {
     pub(super) address: SocketAddr,
     pub(super) signer: Presigner,
     pub(super) bucket: String,
-    idle_connections: Mutex<Vec<Connection>>,
+    http: HttpClient,
 }
 
 #[derive(Default)]
-struct Request<'a> {
-    method: &'a str,
+pub(super) struct Request<'a> {
+    pub(super) method: &'a str,
     /// Empty for the bucket itself.
-    key: &'a str,
-    query: &'a [(&'a str, &'a str)],
-    range: Option<Range<usize>>,
-    body: &'a [u8],
+    pub(super) key: &'a str,
+    pub(super) query: &'a [(&'a str, &'a str)],
+    /// Signed. Names are in lower case.
+    pub(super) headers: &'a [(&'a str, &'a str)],
+    pub(super) range: Option<Range<usize>>,
+    pub(super) body: &'a [u8],
 }
 
 impl<'a> Request<'a> {
-    fn new(method: &'a str, key: &'a str) -> Self {
+    pub(super) fn new(method: &'a str, key: &'a str) -> Self {
         Self {
             method,
             key,
@@ -45,19 +42,13 @@ impl<'a> Request<'a> {
     }
 }
 
-struct Response {
-    head: String,
-    body: Vec<u8>,
-    took: Duration,
-}
-
 impl Client {
     pub(super) fn new(address: SocketAddr, signer: Presigner, bucket: &str) -> Self {
         Self {
             address,
             signer,
             bucket: bucket.to_owned(),
-            idle_connections: Mutex::default(),
+            http: HttpClient::new(address),
         }
     }
 
@@ -97,16 +88,9 @@ impl Client {
     /// Requests the whole object, reads as many bytes as `start` has, and closes the connection.
     pub(super) fn abandon_get(&self, key: &str, start: &[u8]) -> Result<Duration, SuiteError> {
         let head = self.head_of(&Request::new("GET", key));
-        let mut body = vec![0; start.len()];
-        let begun = Instant::now();
-        let mut connection = self.connection()?;
-        connection.get_mut().write_all(head.as_bytes())?;
-        read_head(&mut connection)?;
-        connection.read_exact(&mut body)?;
-        let took = begun.elapsed();
-        drop(connection);
-        self.verify(key, &body, start)?;
-        Ok(took)
+        let response = self.http.abandon(&head, start.len())?;
+        self.verify(key, &response.body, start)?;
+        Ok(response.took)
     }
 
     pub(super) fn head(&self, key: &str, length: usize) -> Result<Duration, SuiteError> {
@@ -129,17 +113,24 @@ impl Client {
         Ok(response.took)
     }
 
-    /// Uploads as `aws s3 cp` does.
-    pub(super) fn put_in_parts(&self, key: &str, content: &[u8]) -> Result<Duration, SuiteError> {
-        let begun = Instant::now();
+    /// Returns the id of a new multipart upload.
+    pub(super) fn create_upload(&self, key: &str) -> Result<String, SuiteError> {
         let created = self.send(&Request {
             query: &[("uploads", "")],
             ..Request::new("POST", key)
         })?;
-        let created = String::from_utf8_lossy(&created.body);
+        let created = created.text();
         let id = created.split("<UploadId>").nth(1);
         let id = id.and_then(|rest| rest.split('<').next());
-        let id = id.ok_or_else(|| self.invalid(key, "got no upload id"))?;
+        id.map(str::to_owned)
+            .ok_or_else(|| self.invalid(key, "got no upload id"))
+    }
+
+    /// Uploads as `aws s3 cp` does.
+    pub(super) fn put_in_parts(&self, key: &str, content: &[u8]) -> Result<Duration, SuiteError> {
+        let begun = Instant::now();
+        let id = self.create_upload(key)?;
+        let id = id.as_str();
         let parts = concurrently(content.chunks(PART).zip(1_u32..), |(body, number)| {
             let number = number.to_string();
             let response = self.send(&Request {
@@ -173,46 +164,32 @@ impl Client {
         Ok(head + ranges.into_iter().max().unwrap_or_default())
     }
 
-    fn send(&self, request: &Request<'_>) -> Result<Response, SuiteError> {
+    /// Fails unless the status is 2xx.
+    pub(super) fn send(&self, request: &Request<'_>) -> Result<Response, SuiteError> {
         let response = self
-            .exchange(request)
+            .http
+            .exchange(&self.head_of(request), request.body)
             .map_err(|error| self.invalid(request.key, &format!("failed a {}: {error}", request.method)))?;
-        if !response.head.starts_with("HTTP/1.1 2") {
-            let status = response.head.lines().next().unwrap_or_default();
-            let body = String::from_utf8_lossy(&response.body);
-            let failure = format!("failed a {} with {status}: {body}", request.method);
+        if let Some(failure) = response.failure() {
+            let failure = format!("failed a {} with {failure}", request.method);
             return Err(self.invalid(request.key, &failure));
         }
         Ok(response)
     }
 
-    fn exchange(&self, request: &Request<'_>) -> io::Result<Response> {
-        // A small body shares a packet with its head.
-        let (start, rest) = request.body.split_at(request.body.len().min(16 << 10));
-        let packet = [self.head_of(request).as_bytes(), start].concat();
-        let begun = Instant::now();
-        let mut connection = self.connection()?;
-        connection.get_mut().write_all(&packet)?;
-        connection.get_mut().write_all(rest)?;
-        let head = read_head(&mut connection)?;
-        let body = match request.method {
-            "HEAD" => Vec::new(),
-            _ => read_body(&mut connection, &head)?,
-        };
-        let took = begun.elapsed();
-        if header(&head, "connection") != Some("close") {
-            lock(&self.idle_connections).push(connection);
-        }
-        Ok(Response { head, body, took })
-    }
-
     fn head_of(&self, request: &Request<'_>) -> String {
         let path = format!("/{}/{}", self.bucket, request.key);
         let method = request.method;
-        let target = self
-            .signer
-            .target(method, path.trim_end_matches('/'), request.query);
+        let target = self.signer.target_with_headers(
+            method,
+            path.trim_end_matches('/'),
+            request.query,
+            request.headers,
+        );
         let mut head = format!("{method} {target} HTTP/1.1\r\nHost: {HOST}\r\n");
+        for (name, value) in request.headers {
+            head += &format!("{name}: {value}\r\n");
+        }
         if let Some(range) = &request.range {
             head += &format!("Range: bytes={}-{}\r\n", range.start, range.end - 1);
         }
@@ -220,20 +197,6 @@ impl Client {
             head += &format!("Content-Length: {}\r\n", request.body.len());
         }
         head + "\r\n"
-    }
-
-    /// The most recently used connection that the server has not closed, or a new one.
-    fn connection(&self) -> io::Result<Connection> {
-        while let Some(connection) = lock(&self.idle_connections).pop() {
-            if is_open(connection.get_ref())? {
-                return Ok(connection);
-            }
-        }
-        let stream = TcpStream::connect(self.address)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
-        stream.set_write_timeout(Some(TIMEOUT))?;
-        Ok(BufReader::new(stream))
     }
 
     fn verify(&self, key: &str, read: &[u8], expected: &[u8]) -> Result<(), SuiteError> {
@@ -268,70 +231,4 @@ pub(super) fn concurrently<I: Send, T: Send>(
             })
             .collect()
     })
-}
-
-fn is_open(stream: &TcpStream) -> io::Result<bool> {
-    stream.set_nonblocking(true)?;
-    let peeked = stream.peek(&mut [0]);
-    stream.set_nonblocking(false)?;
-    Ok(peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock))
-}
-
-fn read_head(source: &mut impl BufRead) -> io::Result<String> {
-    let mut head = String::new();
-    while !head.ends_with("\r\n\r\n") {
-        if source.read_line(&mut head)? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-    }
-    Ok(head)
-}
-
-fn read_body(source: &mut impl BufRead, head: &str) -> io::Result<Vec<u8>> {
-    if header(head, "transfer-encoding") != Some("chunked") {
-        let mut body = vec![0; content_length(head)];
-        source.read_exact(&mut body)?;
-        return Ok(body);
-    }
-    let mut body = Vec::new();
-    loop {
-        let mut line = String::new();
-        source.read_line(&mut line)?;
-        let length = usize::from_str_radix(line.trim(), 16).map_err(io::Error::other)?;
-        let mut chunk = vec![0; length + "\r\n".len()];
-        source.read_exact(&mut chunk)?;
-        if length == 0 {
-            return Ok(body);
-        }
-        body.extend_from_slice(&chunk[..length]);
-    }
-}
-
-fn content_length(head: &str) -> usize {
-    let length = header(head, "content-length");
-    length.and_then(|text| text.parse().ok()).unwrap_or(0)
-}
-
-fn header<'a>(head: &'a str, name: &str) -> Option<&'a str> {
-    let mut headers = head.lines().filter_map(|line| line.split_once(':'));
-    let (_, value) = headers.find(|(found, _)| found.eq_ignore_ascii_case(name))?;
-    Some(value.trim())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bodies_end_at_their_length_or_last_chunk() {
-        let mut source =
-            "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n1\r\nc\r\n0\r\n\r\n\
-                          HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nde"
-                .as_bytes();
-        for expected in ["abc", "de"] {
-            let head = read_head(&mut source).unwrap();
-            assert_eq!(read_body(&mut source, &head).unwrap(), expected.as_bytes());
-        }
-        assert!(read_head(&mut source).is_err());
-    }
 }
