@@ -110,6 +110,7 @@ def test_typed_prefixes_lose_a_leading_slash(ui, s3, bucket):
     fill(s3, bucket, "a")
     assert ui.post("copy", bucket=bucket, key="a", to_bucket=bucket, to="../a").text().startswith("Invalid to:")
     assert ui.post("copy", bucket=bucket, key="a", to_bucket=bucket, to="/backup/").ok
+    assert ui.post("copy", bucket=bucket, key="a", to_bucket=bucket, to="backup/").text().startswith("Invalid to:")
     assert keys(s3, bucket) == ["a", "backup/a"]
 
 

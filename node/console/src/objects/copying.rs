@@ -214,7 +214,7 @@ async fn copy(
     let (info, details) = context.store.head(source).await?;
     let request = CopyRequest::new(context, source, info, details, mode).await?;
     if !request.send(context, &target).await? {
-        return Err(exists_already(&target));
+        return Err(exists_already(&target).at("to"));
     }
     Ok(request.info.etag)
 }
