@@ -140,7 +140,7 @@ fn new_key(form: &Params) -> Result<CreateAccessKeyRequest, Problem> {
         .filter(|name| form.has(name));
     let actions: Vec<_> = actions.map(str::to_owned).collect();
     if actions.is_empty() {
-        return Err(Problem::invalid("Allow at least one action."));
+        return Err(Problem::field("actions", "choose at least one action."));
     }
     Ok(CreateAccessKeyRequest {
         user: form.text("name"),

@@ -73,7 +73,7 @@ impl Problem {
         }
     }
 
-    fn names_field(&self) -> bool {
+    pub(crate) fn names_field(&self) -> bool {
         let named = self
             .message
             .strip_prefix("Invalid ")

@@ -12,15 +12,15 @@ from test_objects import button, fill, open_dialog
 def test_the_wrong_field_is_marked(ui, s3, bucket):
     ui.open(f"properties?bucket={bucket}")
     dialog = open_dialog(ui, "Add lifecycle rule")
-    days = dialog.locator("[name=days]")
+    markers = dialog.locator("[name=markers]")
     uploads = dialog.locator("[name=uploads]")
     dialog.locator("[name=id]").fill(" old ")
-    days.fill("1,000")
+    dialog.locator("[name=days]").fill("1,000")
     uploads.fill("1,5")
-    dialog.locator("[name=markers]").check()
+    markers.check()
     with ui.refused(400):
         for field, message in [(uploads, "Abort incomplete uploads after: enter a whole number"),
-                               (days, "Expire objects after: choose only one of")]:
+                               (markers, "Remove delete markers that hide nothing: a rule that expires")]:
             button(dialog, "Add lifecycle rule").click()
             expect(dialog.get_by_role("alert")).to_contain_text(message)
             expect(field).to_be_focused()
@@ -29,15 +29,30 @@ def test_the_wrong_field_is_marked(ui, s3, bucket):
             assert 0 < dialog.get_by_role("alert").bounding_box()["y"] - field.bounding_box()["y"] < 100
             uploads.fill("")
     ui.check("marked-field")
-    dialog.locator("[name=markers]").uncheck()
+    markers.uncheck()
     button(dialog, "Add lifecycle rule").click()
     ui.sees("Lifecycle rule saved")
     [rule] = s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"]
     assert (rule["ID"], rule["Expiration"]) == ("old", {"Days": 1000})
 
 
+def test_a_group_of_checkboxes_is_marked(ui, bucket):
+    ui.open(f"properties?bucket={bucket}")
+    with ui.refused(400):
+        ui.act("Add CORS rule", "Methods: allow at least one", fields={"origins": "*", "GET": False, "HEAD": False})
+    expect(ui.page.locator("dialog[open] [name=GET][aria-invalid]")).to_be_focused()
+    ui.check("marked-group")
+
+
+def test_a_query_form_marks_its_field(ui, bucket):
+    ui.open(f"explain?caller=anonymous&permission=s3:PutObject&bucket={bucket}&key=a&size=lots")
+    ui.sees("Size: expected a number")
+    expect(ui.page.locator("[name=size][aria-invalid]")).to_be_focused()
+    ui.check()
+
+
 @pytest.mark.parametrize(("action", "fields", "start"), [
-    ("publish-website", {"index": "a/b"}, "Invalid index: enter a file name"),
+    ("publish-website", {"index": "a" * 1025}, "Invalid index: enter a file name"),
     ("create-snapshot", {"name": "Not valid"}, "Invalid name:"),
     ("create-snapshot", {"name": "short", "lifetime": "1ms"}, "Invalid lifetime: enter a time"),
     ("create-named-key", {"name": "not valid"}, "Invalid name:"),

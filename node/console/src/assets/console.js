@@ -144,6 +144,11 @@ document.addEventListener("input", (event) => {
 });
 
 prepare(document);
+// A form that is sent with GET comes back with its error in it.
+for (const form of document.forms) {
+  const message = form.querySelector(".error")?.textContent;
+  if (message?.startsWith("Invalid ")) showError(form, message);
+}
 showCarriedMessages();
 showUnfinishedWork(location.pathname.endsWith("/login"));
 if (find("main[data-live]")) void keepRefreshing();

@@ -37,24 +37,25 @@ function pointAt(editor, message) {
 }
 
 /**
- * Marks and focuses a field, and moves the form's error below it.
+ * Marks and focuses a field or a group of checkboxes, and moves the form's error below it.
  * @param {HTMLElement} field
  * @param {Element} place
  * @param {string} reason
  */
 function markField(field, place, reason) {
-  const label = field.closest(".choices") ?? field.closest("label");
-  const title = [...(label?.childNodes ?? [])].find((node) => node.textContent?.trim());
+  const label = field.closest(".choices") ?? field.closest("label") ?? field;
+  const title = [...label.childNodes].find((node) => node.textContent?.trim());
   place.textContent = `${title?.textContent}:${reason}`;
   // `clearError` puts the error back here.
   const marker = Object.assign(document.createElement("span"), { hidden: true });
   marker.dataset.errorPlace = "";
   place.replaceWith(marker);
-  (label?.closest(".pair, .row, fieldset:not(.fields)") ?? label)?.after(place);
+  (label.closest(".pair, .row, fieldset:not(.fields)") ?? label).after(place);
   for (let fold = field.closest("details"); fold; fold = fold.parentElement?.closest("details") ?? null) fold.open = true;
-  field.ariaInvalid = "true";
-  field.ariaDescribedByElements = [place];
-  field.focus();
+  const control = field.querySelector("input") ?? field;
+  control.ariaInvalid = "true";
+  control.ariaDescribedByElements = [place];
+  control.focus();
 }
 
 /**
@@ -68,7 +69,7 @@ export function showError(form, message) {
   if (!place || !form.isConnected || form.closest("dialog:not([open])")) return false;
   clearError(form);
   const [start, name] = /^Invalid ([\w.-]+):/.exec(message) ?? ["", ""];
-  const field = [...form.querySelectorAll(`label [name="${name}"]`)].find((named) => !named.closest("[hidden]"));
+  const field = [...form.querySelectorAll(`label [name="${name}"], fieldset[name="${name}"]`)].find((named) => !named.closest("[hidden]"));
   place.textContent = message;
   // A refresh keeps an edited form, and so its error.
   form.setAttribute("data-edited", "");

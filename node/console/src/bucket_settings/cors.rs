@@ -60,7 +60,7 @@ fn row(editor: &Editor, index: usize, rule: &CorsFields) -> Html {
 fn fields(rule: &CorsFields) -> Html {
     html! {
         (textarea("Origins", "origins", &rule.origins.join("\n"), "One per line, such as https://app.example.com. Each may have one *."))
-        fieldset {
+        fieldset name="methods" {
             legend { "Methods" }
             @for method in METHODS { (checkbox(method, method, rule.methods.iter().any(|allowed| allowed == method))) }
         }
@@ -103,7 +103,7 @@ fn parse(form: &Params) -> Result<CorsFields, Problem> {
         ));
     }
     if rule.methods.is_empty() {
-        return Err(Problem::invalid("Allow at least one method."));
+        return Err(Problem::field("methods", "allow at least one method."));
     }
     Ok(rule)
 }

@@ -142,7 +142,7 @@ fn fields(rule: &NotificationRule, granted: &[String]) -> Html {
     }
     html! {
         (select("Target", "destination", rule.target(), &targets))
-        fieldset {
+        fieldset name="events" {
             legend { "Events" }
             @for pattern in events { (checkbox(label(pattern), pattern, selected.contains(&pattern))) }
         }
@@ -160,7 +160,7 @@ pub(super) async fn save(context: &ConsoleContext<'_>, bucket: &BucketName) -> R
         .map(|pattern| plain("event", pattern))
         .collect::<Result<Vec<_>, _>>()?;
     if events.is_empty() {
-        return Err(Problem::invalid("Choose at least one event."));
+        return Err(Problem::field("events", "choose at least one event."));
     }
     events.sort();
     let mut rule = NotificationRule {

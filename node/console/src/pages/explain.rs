@@ -34,12 +34,17 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let listed = context
         .call::<calls::ListUsers>(ListUsersRequest::default())
         .await?;
+    let mut refusal = String::new();
     let result = if context.params.has("permission") {
         match explain(context).await {
             Ok(explanation) => card(
                 "Decision",
                 html! { @for decision in &explanation.decisions { (verdict(context, decision)) } },
             ),
+            Err(problem) if problem.names_field() => {
+                refusal = problem.message;
+                html! {}
+            }
             Err(problem) => notice("warn", "This request cannot be checked", prose(&problem.message)),
         }
     } else {
@@ -48,7 +53,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let content = html! {
         (heading("Why is this denied?", "Describe a request to see how it would be decided now. Nothing is changed.", html! {}))
         (result)
-        (card("Request", form(&context.params, connection(context), &listed.users)))
+        (card("Request", form(&context.params, connection(context), &listed.users, &refusal)))
     };
     Ok(Page::new("Access check", content))
 }
@@ -65,20 +70,16 @@ fn connection(context: &ConsoleContext<'_>) -> &'static str {
 
 async fn explain(context: &ConsoleContext<'_>) -> Result<AccessExplanation, Problem> {
     let params = &context.params;
-    let required = |field: &str, what: &str| {
-        params
-            .optional(field)
-            .ok_or_else(|| Problem::invalid(format!("Enter {what}.")))
-    };
+    let required = |field: &str| params.required(field).map(str::to_owned);
     let mut request = ExplainAccessRequest::default();
     match params.get("caller") {
         "anonymous" => {}
-        "access_key" => request.access_key = Some(required("access_key", "an access key")?),
-        "role" => request.role = Some(required("role", "a role")?),
-        _ => request.user = Some(required("user", "a user")?),
+        "access_key" => request.access_key = Some(required("access_key")?),
+        "role" => request.role = Some(required("role")?),
+        _ => request.user = Some(required("user")?),
     }
     request.action = params.text("permission");
-    request.bucket = required("bucket", "a bucket")?;
+    request.bucket = required("bucket")?;
     request.key = params.text("key");
     request.version = params.optional("version");
     request.size = params.parsed("size", parse_size)?;
@@ -109,7 +110,7 @@ fn actions() -> Vec<(&'static str, &'static str)> {
         .collect()
 }
 
-fn form(params: &Params, connection: &str, users: &[User]) -> Html {
+fn form(params: &Params, connection: &str, users: &[User], refusal: &str) -> Html {
     let field = |label: &str, key: &str, hint: &str| input(label, key, params.get(key), hint);
     let has_details = DETAILS.iter().any(|key| !params.get(key).is_empty());
     let user_field = html! {
@@ -139,6 +140,7 @@ fn form(params: &Params, connection: &str, users: &[User]) -> Html {
                 }
                 (checkbox("The request asks to bypass governance retention", "bypass_governance", params.has("bypass_governance")))
             }
+            p.error role="alert" { (printable(refusal)) }
             footer { button.primary { "Check access" } }
         }
     }

@@ -77,7 +77,7 @@ pub(super) fn card(context: &ConsoleContext<'_>, backends: &[Backend], settings:
     let fields = html! {
         (radios("Store objects on", "scope", if limit.is_some() { "some" } else { "all" }, &SCOPES))
         (when("scope", &["some"], html! {
-            div { @for name in &choices { (checkbox(name, &format!("{TICKED}{name}"), is_used(name))) } }
+            fieldset name="backends" { legend { "Backends" } @for name in &choices { (checkbox(name, &format!("{TICKED}{name}"), is_used(name))) } }
         }))
         (input("Replicas of each object", "factor", "", &format!("Optional. It is now {factor}.")))
         @if !is_cheapest && !settings.unit_priced.is_empty() {
@@ -132,7 +132,7 @@ fn selection(form: &Params) -> Result<BackendSelection, Problem> {
     let mut backends: Vec<String> = ticked.filter(|_| !all).map(str::to_owned).collect();
     backends.sort();
     if !all && backends.is_empty() {
-        return Err(Problem::invalid("Tick at least one backend."));
+        return Err(Problem::field("backends", "tick at least one backend."));
     }
     let parse = |text: &str| {
         text.parse::<u32>()

@@ -293,7 +293,7 @@ fn settings(context: &ConsoleContext<'_>, user: &User) -> Html {
 pub(super) fn key_form() -> Html {
     html! {
         (input("Description", "description", "", ""))
-        fieldset { legend { "Allows" } @for action in Action::ALL { (checkbox(action.name(), action.name(), true)) } }
+        fieldset name="actions" { legend { "Allows" } @for action in Action::ALL { (checkbox(action.name(), action.name(), true)) } }
         label {
             "Scope"
             textarea name="scopes" rows="2" spellcheck="false" {}

@@ -6,9 +6,7 @@ use node_admin::base::roles::AdminCall;
 
 /// Refusals of one form field: the phrase that starts the refusal, the field, and the phrase's replacement.
 #[rustfmt::skip]
-const REFUSALS: [(&str, &str, &str); 16] = [
-    ("Expiration takes only one of Date, Days and ExpiredObjectDeleteMarker.", "days",
-        "choose only one of a number of days, a date, and “Remove delete markers that hide nothing”."),
+const REFUSALS: [(&str, &str, &str); 15] = [
     ("Date must be an ISO 8601 time at midnight UTC.", "date", "enter a date such as 2030-01-31."),
     ("A rule needs at least one action.", "days", "enter a number of days here or in another field. The rule does nothing yet."),
     ("A rule's ID must be unique and have", "id", "choose a name that no other rule has, with"),
@@ -98,10 +96,6 @@ mod tests {
     fn lifecycle_refusals_name_the_field() {
         let stored = lifecycle("", |_| ()).unwrap();
         for (refused, start) in [
-            (
-                lifecycle("", |rule| rule.removes_markers = true),
-                "Invalid days: choose only one",
-            ),
             (
                 lifecycle("", |rule| rule.days = None),
                 "Invalid days: enter a number",
