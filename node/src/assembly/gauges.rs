@@ -11,13 +11,14 @@ use node_storage::keys::BucketKeys;
 use node_storage::metadata::Metadata;
 use node_storage::objects::BodyBudget;
 use node_storage::replicas::Backends;
+use raft::View;
 use raft_machine::{Fault, ReadTables, queries};
 use raft_time::{Clock, SystemClock};
-use raft_types::BackendId;
 use raft_types::records::{BackendState, WorkKind};
+use raft_types::{BackendId, BackendName};
 use tokio::task::JoinHandle;
 
-/// Gauge refresh interval. A refresh costs a few lookups per backend and bucket.
+/// Gauge refresh interval. After a command, a refresh costs a few lookups per backend and bucket.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Maximum number of lost blobs to count. Each costs a row read, and one is enough to trigger an alert.
@@ -46,9 +47,9 @@ impl Gauges {
             local_status,
         } = parts;
         Self(tokio::spawn(async move {
-            let mut drains = HashMap::new();
+            let mut state = StateGauges::default();
             loop {
-                if let Err(error) = set(&metadata, &backends, &mut drains) {
+                if let Err(error) = state.refresh(&metadata.local(), &backends) {
                     tracing::warn!(
                         error = &error as &dyn std::error::Error,
                         "cannot read gauges from the metadata"
@@ -80,32 +81,59 @@ impl Drop for Gauges {
     }
 }
 
-/// `drains` holds, for each draining backend, whether it was empty at the last call.
-fn set(metadata: &Metadata, backends: &Backends, drains: &mut HashMap<BackendId, bool>) -> Result<(), Fault> {
-    let view = metadata.local();
+/// The gauges that follow from the replicated state.
+#[derive(Default)]
+struct StateGauges {
+    /// The applied index and the quota of each of `names`, before the last successful [`set`].
+    inputs: Option<(u64, Vec<Option<u64>>)>,
+    /// The backends that have a row.
+    names: Vec<BackendName>,
+    drains: HashMap<BackendId, bool>,
+}
+
+impl StateGauges {
+    fn refresh(&mut self, view: &View, backends: &Backends) -> Result<(), Fault> {
+        let quotas = self.names.iter().map(|name| backends.quotas().limit(name));
+        let inputs = Some((view.applied_index(), Vec::from_iter(quotas)));
+        if inputs != self.inputs {
+            self.names = set(view, backends, &mut self.drains)?;
+            self.inputs = inputs;
+        }
+        // Repeated, because other tasks may still set these for a while.
+        let policy = backends.policy();
+        for name in &self.names {
+            if policy.backends.iter().all(|listed| listed.name != *name) {
+                for metric in [names::BACKEND_USABLE, names::DISK_USABLE, names::GARBAGE_STUCK] {
+                    metrics::gauge!(metric, "backend" => name.to_string()).set(node_common::ENDED_GAUGE);
+                }
+                metrics::gauge!(names::BREAKER_STATE, "name" => name.to_string())
+                    .set(node_common::ENDED_GAUGE);
+            }
+        }
+        metrics::gauge!(names::CLOCK_AHEAD).set(clock_ahead(view)?.as_secs_f64());
+        Ok(())
+    }
+}
+
+/// Returns the names of the backends. `drains` holds, for each draining one, whether it was empty at the last call.
+fn set(
+    view: &View,
+    backends: &Backends,
+    drains: &mut HashMap<BackendId, bool>,
+) -> Result<Vec<BackendName>, Fault> {
+    let mut all = Vec::new();
     let mut waiting = 0;
     let mut draining = 0_u32;
-    for (id, row) in queries::backends(&view)? {
+    for (id, row) in queries::backends(view)? {
         let name = row.name.to_string();
-        let counters = queries::backend_counters(&view, id)?;
+        let counters = queries::backend_counters(view, id)?;
         let gauge = |metric: &'static str| metrics::gauge!(metric, "backend" => name.clone());
         // Gauges are `f64`, so counts are exact up to 2^53.
         gauge(names::BACKEND_REPLICAS).set(counters.replicas as f64);
         gauge(names::QUOTA_BYTES_USED).set((counters.stored_bytes + counters.original_bytes) as f64);
         gauge(names::BACKEND_GARBAGE).set(counters.garbage as f64);
         gauge(names::QUOTA_ORPHAN_BYTES).set(counters.garbage_bytes as f64);
-        if backends
-            .policy()
-            .backends
-            .iter()
-            .all(|listed| listed.name != row.name)
-        {
-            for metric in [names::BACKEND_USABLE, names::DISK_USABLE, names::GARBAGE_STUCK] {
-                gauge(metric).set(node_common::ENDED_GAUGE);
-            }
-            metrics::gauge!(names::BREAKER_STATE, "name" => name.clone()).set(node_common::ENDED_GAUGE);
-        }
-        let occupancy = queries::occupancy(&view, id)?;
+        let occupancy = queries::occupancy(view, id)?;
         let limit = backends.quotas().limit(&row.name).unwrap_or(0);
         gauge(names::QUOTA_BYTES_RESERVED).set(occupancy.reserved as f64);
         gauge(names::QUOTA_BYTES_LIMIT).set(limit as f64);
@@ -131,16 +159,16 @@ fn set(metadata: &Metadata, backends: &Backends, drains: &mut HashMap<BackendId,
             };
             tracing::info!(backend, "drain {outcome}");
         }
+        all.push(row.name);
     }
     metrics::gauge!(names::DRAIN_ACTIVE).set(draining);
     for job in JobId::ALL.map(JobId::name) {
-        metrics::gauge!(names::JOB_PAUSED, "job" => job).set(u8::from(queries::job(&view, job)?.paused));
+        metrics::gauge!(names::JOB_PAUSED, "job" => job).set(u8::from(queries::job(view, job)?.paused));
     }
     metrics::gauge!(names::BLOBS_LOST)
-        .set(queries::work(&view, WorkKind::Lost, None, LOST_COUNTED)?.len() as f64);
+        .set(queries::work(view, WorkKind::Lost, None, LOST_COUNTED)?.len() as f64);
     metrics::gauge!(names::CLEANUP_QUEUE_DEPTH).set(waiting as f64);
-    metrics::gauge!(names::CLOCK_AHEAD).set(clock_ahead(&view)?.as_secs_f64());
-    Ok(())
+    Ok(all)
 }
 
 /// How far cluster time is ahead of this node's clock. A lead results from a wrong clock, either on this node

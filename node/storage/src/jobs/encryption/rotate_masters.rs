@@ -110,7 +110,11 @@ impl Job for RotateMasters {
             shared
                 .local_status
                 .set_problem(Code::RotationWaiting, is_waiting.then(|| problem.to_owned()));
-            let result = shared.keys.advance_rotation(&nodes).await;
+            let result = if self.is_rotating {
+                shared.keys.advance_rotation(&nodes).await
+            } else {
+                Ok(())
+            };
             self.has_failed = result.is_err();
             result?;
         }
