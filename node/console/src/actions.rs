@@ -15,7 +15,7 @@ use node_common::human::bytes;
 
 use crate::context::ConsoleContext;
 use crate::done::Done;
-use crate::html::{facts, url};
+use crate::html::facts;
 use crate::problem::Problem;
 use crate::{calls, credentials, history};
 
