@@ -43,13 +43,16 @@ const RESERVE_FROM: u64 = 4 << 20;
 /// however large the body or slow the disk.
 const SYNC_EVERY: u64 = 32 << 20;
 
-/// Write-back starts after each this many bytes, so that the disk works while the body arrives. Smaller files stay in
-/// the page cache.
+/// Write-back starts after each this many bytes, so that the disk works while the body arrives.
 const WRITE_BACK_EVERY: u64 = 4 << 20;
 
 /// The same for a starved body. Many slow uploads would otherwise pile up dirty pages, and stall other requests when
 /// the kernel flushes them all at once.
 const STARVED_WRITE_BACK_EVERY: u64 = 128 << 10;
+
+/// A file of at least this size leaves the page cache after its sync, so its first read comes from the disk. The next
+/// put reuses the pages: in a virtual machine, a page that the host must map first costs more than the copy into it.
+const RECYCLE_FROM: u64 = 1 << 20;
 
 /// Maximum number of slices per vectored write: Linux's UIO_MAXIOV.
 const MAX_SLICES: usize = 1_024;
@@ -378,7 +381,7 @@ impl Pending {
             return Err(Failure::of(ErrorKind::Unavailable));
         };
         sync_file(file)?;
-        if self.size >= WRITE_BACK_EVERY {
+        if self.size >= RECYCLE_FROM {
             recycle_pages(file, self.size);
         }
         let found = rustix::fs::fstat(file).map_err(Failure::changing("stat the file"))?;
