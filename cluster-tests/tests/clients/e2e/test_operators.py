@@ -241,6 +241,9 @@ def test_provider_is_drained_and_removed(visit, ui, cluster, cloud):
     expect(card.locator("h2")).to_contain_text("Drained")
     expect(card).not_to_contain_text("Draining")
     ui.check("drained")
+    ui.open("")
+    expect(ui.page.get_by_role("rowheader").filter(has_text="cloud")).to_contain_text("Drained")
+    ui.open("backends")
 
     operator = visit(cluster.user(unique("operator"), "--role", "operator"))
     operator.open("backends")

@@ -63,7 +63,7 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
 }
 
 /// The state in the operator's terms. A backend record stays `Draining` until the backend is removed.
-fn state_label(backend: &Backend, drain: Option<&Drain>) -> String {
+pub(super) fn state_label(backend: &Backend, drain: Option<&Drain>) -> String {
     match drain {
         Some(drain) if drain.abandons || (drain.removes && drain.replicas_left == 0) => "Removing".to_owned(),
         Some(drain) if drain.replicas_left == 0 => "Drained".to_owned(),

@@ -1,13 +1,14 @@
 //! The Overview's table of backends: how full each is, when its budgets run out, and what the month costs.
 
 use api_admin::proto::{
-    Backend, BackendSpace, BackendState, BackendUsage, BudgetUsage, GetBackendUsageRequest,
-    GetBackendUsageResponse, Health, ListBackendsRequest, NodeStatus,
+    Backend, BackendSpace, BackendState, BackendUsage, BudgetUsage, Drain, GetBackendUsageRequest,
+    GetBackendUsageResponse, Health, ListBackendsRequest, ListDrainsRequest, NodeStatus,
 };
 use maud::{Html, html};
 use node_common::findings::Code;
 use node_common::human::{bytes, day, money};
 
+use super::backends::state_label;
 use crate::context::ConsoleContext;
 use crate::html::{badge, bar, card_with, count, prose, table};
 use crate::problem::Problem;
@@ -27,14 +28,25 @@ pub(super) async fn section(
     );
     let backends = backends?.backends;
     let usage = usage?;
+    let mut drains = Vec::new();
+    if backends
+        .iter()
+        .any(|backend| backend.state() == BackendState::Draining)
+    {
+        drains = context
+            .call::<calls::ListDrains>(ListDrainsRequest {})
+            .await?
+            .drains;
+    }
     Ok(html! {
-        (content(&backends, &usage, health, |name| backend_forms::edit_link(context, name)))
+        (content(&backends, &drains, &usage, health, |name| backend_forms::edit_link(context, name)))
         @if let Some(cache) = &usage.cache { (super::cache::card(context, cache, &usage.currency, nodes)) }
     })
 }
 
 fn content(
     backends: &[Backend],
+    drains: &[Drain],
     month: &GetBackendUsageResponse,
     health: &Health,
     edit_link: impl Fn(&str) -> Html,
@@ -43,7 +55,7 @@ fn content(
         @for backend in backends.iter().filter(|backend| backend.state() != BackendState::Removed) {
             @let usage = month.backends.iter().find(|usage| usage.name == backend.name && !usage.removed);
             tr {
-                th scope="row" { a href={ "backends#backend-" (backend.name) } { (backend.name) } (badges(backend, health)) }
+                th scope="row" { a href={ "backends#backend-" (backend.name) } { (backend.name) } (badges(backend, drains, health)) }
                 td.gauges { (space(backend, health.spaces.iter().find(|space| space.backend == backend.name))) }
                 td.gauges { @if let Some(usage) = usage { (budgets(usage)) } }
                 td.number {
@@ -67,7 +79,8 @@ fn content(
     card_with("Backends", total_cost(month), backends)
 }
 
-fn badges(backend: &Backend, health: &Health) -> Html {
+fn badges(backend: &Backend, drains: &[Drain], health: &Health) -> Html {
+    let drain = drains.iter().find(|drain| drain.backend == backend.name);
     let mut findings = health
         .assessment
         .iter()
@@ -76,7 +89,7 @@ fn badges(backend: &Backend, health: &Health) -> Html {
         findings.any(|found| found.code == Code::BackendCordoned.name() && found.subject == backend.name);
     html! {
         @if !backend.unusable_from.is_empty() { " " (badge("bad", "Failing")) }
-        @if backend.state() != BackendState::Active { " " (badge("info", format!("{:?}", backend.state()))) }
+        @if backend.state() != BackendState::Active { " " (badge("info", state_label(backend, drain))) }
         @if is_cordoned { " " (badge("warn", "Cordoned")) }
     }
 }
@@ -204,7 +217,7 @@ mod tests {
             currency: "EUR".to_owned(),
             cache: None,
         };
-        let page = content(&backends, &month, &Health::default(), |_| html! {}).into_string();
+        let page = content(&backends, &[], &month, &Health::default(), |_| html! {}).into_string();
         for words in [
             "20 MiB of 40 MiB",
             "&lt;b&gt; 900 of 1,000",
@@ -235,7 +248,7 @@ mod tests {
         };
         let mut health = Health::default();
         health.assessment.get_or_insert_default().findings.push(cordon);
-        let page = content(&backends, &month, &health, |name| html! { "Edit " (name) }).into_string();
+        let page = content(&backends, &[], &month, &health, |name| html! { "Edit " (name) }).into_string();
         let (east, west) = page.split_once("Edit east").unwrap();
         assert!(!east.contains("Cordoned") && west.contains("Cordoned"), "{page}");
         assert!(west.contains("in the currency of the prices"), "{page}");
