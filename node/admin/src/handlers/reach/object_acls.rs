@@ -1,6 +1,7 @@
 //! Lists the access that the ACLs of a bucket's current objects give. No index has them, so this scans the objects.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use api_admin::proto::AccessList;
 use node_storage::objects::UsableBucket;
@@ -12,8 +13,9 @@ use super::state::{AccessState, Holder, HolderKind};
 use super::wording;
 use crate::base::error::Error;
 
-/// Bounds the time of a listing, which a page of the console waits for.
+/// Both bound a scan, which a page of the console waits for.
 const MAX_SCANNED: usize = 50_000;
+const LONGEST_SCAN: Duration = Duration::from_millis(500);
 const PAGE: usize = 1_000;
 /// For each grantee. A client that uploads with `public-read` gives every object an ACL.
 const MAX_LISTED: usize = 10;
@@ -70,7 +72,8 @@ struct Objects {
 #[derive(Default)]
 pub(super) struct ObjectAcls {
     by_audience: BTreeMap<Audience, Objects>,
-    is_partial: bool,
+    /// The number of objects that were read, if the bucket has more.
+    stopped_after: Option<usize>,
 }
 
 impl ObjectAcls {
@@ -83,7 +86,9 @@ impl ObjectAcls {
             start: ListStart::Beginning,
             limit: PAGE,
         };
-        for _ in 0..MAX_SCANNED / PAGE {
+        let deadline = raft_time::monotonic() + LONGEST_SCAN;
+        let mut scanned = 0;
+        while scanned < MAX_SCANNED && raft_time::monotonic() < deadline {
             let page = queries::list_objects(state.tables, &query)?;
             for entry in &page.entries {
                 if let ListEntry::Object(key, object) = entry {
@@ -93,9 +98,10 @@ impl ObjectAcls {
             let Some(next) = page.next else {
                 return Ok(found);
             };
+            scanned += page.entries.len();
             query.start = next;
         }
-        found.is_partial = true;
+        found.stopped_after = Some(scanned);
         Ok(found)
     }
 
@@ -158,9 +164,9 @@ impl ObjectAcls {
                 audience.label()
             ));
         }
-        if self.is_partial {
+        if let Some(scanned) = self.stopped_after {
             notes.push(format!(
-                "Only the ACLs of the first {MAX_SCANNED} objects were read, so later ones may be shared or public."
+                "Only the ACLs of the first {scanned} objects were read, so later ones may be shared or public."
             ));
         }
         notes
