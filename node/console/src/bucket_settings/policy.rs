@@ -129,7 +129,11 @@ fn element(context: &ConsoleContext<'_>, statement: &Value, key: &str, prefix: &
         .map(|value| value.strip_prefix(prefix).unwrap_or(value))
         .map(|value| if value == "*" { all } else { value })
         .collect();
-    html! { @if negated.is_some() { (all) " except " } (name(&context.with_emails(&short.join(", ")))) }
+    let mut text = short.join(", ");
+    if key == "Principal" {
+        text = context.with_emails(&text);
+    }
+    html! { @if negated.is_some() { (all) " except " } (name(&text)) }
 }
 
 fn conditions(statement: &Value) -> Vec<String> {
