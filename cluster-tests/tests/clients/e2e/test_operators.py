@@ -219,6 +219,7 @@ def test_provider_is_chosen_for_all_objects(ui, cluster, cloud, s3, bucket):
     expect(apply).to_have_count(0)
     dialog.locator("[name=factor]").fill("")
     ui.act("Preview", "Objects and parts to move: 1.", dialog)
+    expect(dialog).not_to_contain_text("garbage.min_age")
     ui.check("choose-backends")
     assert cluster.backend("cloud")["replicas"] == 0
     seen = dialog.locator("[name=seen]").input_value()

@@ -1,26 +1,22 @@
 //! Removes a drained backend, and then its entry in the settings.
 
-use api_admin::proto::{
-    ApplyMode, ApplySettingsRequest, Backend, BackendAction, BackendState, ChangeBackendRequest,
-    ListBackendsRequest,
-};
+use api_admin::proto::{Backend, BackendAction, BackendState, ChangeBackendRequest, ListBackendsRequest};
 use http::StatusCode;
 use maud::{Html, html};
 use node_admin::base::roles::Permission;
 use node_cluster::enrollment::disks;
 use node_config::ClusterSettings;
+use raft_types::BackendName;
 
 use super::is_managed;
-use crate::calls;
 use crate::context::ConsoleContext;
 use crate::done::Done;
 use crate::html::{badge, destructive, prose, url};
 use crate::problem::Problem;
+use crate::{calls, settings_change};
 
 const FORGET: &str = "Delete from settings";
 const UNMANAGED: &str = "Delete its entry from `backends` in every node's configuration file, and reload.";
-/// How long to wait for the nodes to apply the settings.
-const WAIT_MS: u64 = 5_000;
 
 pub(crate) fn is_allowed(context: &ConsoleContext<'_>) -> bool {
     context.has(Permission::for_backend(BackendAction::Remove))
@@ -101,15 +97,62 @@ pub(crate) async fn forget(context: &ConsoleContext<'_>) -> Result<Done, Problem
         let why = "Only a removed backend can be deleted from the settings. Drain it and remove it first.";
         return Err(Problem::new(StatusCode::CONFLICT, why));
     }
-    let new = current
-        .edited(|settings| disks::forget(name, settings))
-        .map_err(Problem::invalid)?;
-    let request = ApplySettingsRequest {
-        yaml: String::from_utf8_lossy(new.document()).into_owned(),
-        seen,
-        mode: ApplyMode::Replace.into(),
-        wait_ms: WAIT_MS,
+    let new = without(&current, name)?;
+    settings_change::save(context, seen, &new, "Backend deleted from the settings.").await
+}
+
+/// The settings without a backend. Only a backend that was abandoned or never active can still be needed by a list.
+fn without(settings: &ClusterSettings, name: &str) -> Result<ClusterSettings, Problem> {
+    let is_only = |listed: Option<&[BackendName]>| matches!(listed, Some([only]) if only.as_str() == name);
+    let mut classes = settings.classes.defined.iter();
+    let mut buckets = settings.bucket_policies.iter();
+    let dependent = if let Some((class, _)) = classes.find(|(_, own)| is_only(own.backends.as_deref())) {
+        format!("The storage class {class}")
+    } else if let Some((bucket, _)) = buckets.find(|(_, own)| is_only(own.backends.as_deref())) {
+        format!("The bucket {bucket}")
+    } else {
+        let new = settings.edited(|document| disks::forget(name, document));
+        return new.map_err(|problems| {
+            let why =
+                format!("The other settings still need {name}. Add another backend first. ({problems})");
+            Problem::new(StatusCode::CONFLICT, why)
+        });
     };
-    context.call::<calls::ApplySettings>(request).await?;
-    Ok(Done::message("Backend deleted from the settings."))
+    let why = format!(
+        "{dependent} is limited to {name}, so nothing was deleted. First give it another backend in the cluster \
+         settings, or add a new backend with this name."
+    );
+    Err(Problem::new(StatusCode::CONFLICT, why))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn without_west(more: &str) -> Result<ClusterSettings, Problem> {
+        let backends = "backends: [{name: east, type: memory}, {name: west, type: memory}]";
+        without(
+            &ClusterSettings::read(&format!("{backends}\n{more}")).unwrap(),
+            "west",
+        )
+    }
+
+    #[test]
+    fn last_backend_of_a_class_or_bucket_is_kept() {
+        for (more, start) in [
+            (
+                "storage_classes: [{name: GLACIER, backends: [west]}]",
+                "The storage class GLACIER is limited",
+            ),
+            (
+                "buckets: [{name: logs, limits_only: true, backends: [west]}]",
+                "The bucket logs is limited",
+            ),
+        ] {
+            let message = without_west(more).unwrap_err().message;
+            assert!(message.starts_with(start), "{message}");
+        }
+        let new = without_west("storage_classes: [{name: GLACIER, backends: [east, west]}]").unwrap();
+        assert_eq!(new.backends.len(), 1);
+    }
 }

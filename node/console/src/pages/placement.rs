@@ -17,6 +17,7 @@ use crate::done::Done;
 use crate::html::{checkbox, count, hidden, input, notice, prose, radios, table, when};
 use crate::params::{Params, digest};
 use crate::problem::Problem;
+use crate::problem::terms::translate;
 
 const LABEL: &str = "Choose backends";
 /// Precedes a backend's name in the name of its checkbox.
@@ -201,7 +202,7 @@ pub(crate) async fn preview(context: &ConsoleContext<'_>) -> Result<Done, Proble
             p { "The factor rises from 1 to 2, so that objects survive the loss of a backend. To keep it, enter 1 above." }
         }
         @if let Some(preview) = &selected.preview { (moves(preview)) }
-        @for note in &notes { (notice("warn", "Warning", prose(note))) }
+        @for note in &notes { (notice("warn", "Warning", prose(&translate(note)))) }
         (hidden("seen", &seen))
         div { button.primary { "Use these backends" } }
     }))

@@ -26,7 +26,7 @@ const REFUSALS: [(&str, &str, &str); 15] = [
 
 /// Phrases and their replacements.
 #[rustfmt::skip]
-const PHRASES: [(&str, &str); 9] = [
+const PHRASES: [(&str, &str); 10] = [
     ("raise the bucket's quota_bytes", "have an admin raise the quota on the bucket's Properties page"),
     ("raise their quota_bytes", "raise their quotas"),
     ("lower its quota_bytes", "lower its quota"),
@@ -36,6 +36,7 @@ const PHRASES: [(&str, &str); 9] = [
       `holdfast admin classes set`", "objects would have too few backends or failure domains; first add one, or click “Choose backends”"),
     ("add one, or lower replication.factor", "add another backend first, or lower the factor in the cluster settings"),
     // In warnings.
+    ("stays for garbage.min_age", "stays for the waiting time"),
     ("alerts.url: ", "The webhook URL "),
     ("alerts.heartbeat_url: ", "The heartbeat URL "),
 ];
