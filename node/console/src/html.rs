@@ -158,7 +158,11 @@ pub(crate) fn dialog(label: &str, target: &str, fields: Html) -> Html {
 }
 
 pub(crate) fn input(label: &str, name: &str, value: &str, hint: &str) -> Html {
-    html! { label { (label) input name=(name) value=(value) autocomplete="off" autocapitalize="none" spellcheck="false"; small { (hint) } } }
+    html! {
+        label { (label) input name=(name) value=(value) autocomplete="off" autocapitalize="none" spellcheck="false"; small { (hint) } }
+        // `Params::get` then trims the value only if it was edited.
+        @if value != value.trim() { (hidden(&format!("stored_{name}"), value)) }
+    }
 }
 
 pub(crate) fn checkbox(label: &str, name: &str, checked: bool) -> Html {

@@ -61,7 +61,14 @@ impl Params {
     /// The value without surrounding spaces, unless they are data in this field. Empty if the field is missing.
     pub(crate) fn get(&self, name: &str) -> &str {
         let value = self.verbatim(name);
-        if is_verbatim(name) { value } else { value.trim() }
+        let trimmed = value.trim();
+        // `html::input` sends a stored value with surrounding spaces twice, so that saving does not change it.
+        let is_untouched = || value == self.verbatim(&format!("stored_{name}"));
+        if trimmed == value || is_verbatim(name) || is_untouched() {
+            value
+        } else {
+            trimmed
+        }
     }
 
     pub(crate) fn required(&self, name: &str) -> Result<&str, Problem> {
@@ -85,7 +92,14 @@ impl Params {
     pub(crate) fn price(&self, name: &str) -> String {
         let text = self.get(name);
         let amount = text.strip_prefix('$').or_else(|| text.strip_suffix('$'));
-        without_separators(amount.filter(|amount| !amount.is_empty()).unwrap_or(text).trim())
+        let amount = amount.filter(|amount| !amount.is_empty()).unwrap_or(text).trim();
+        // Prices are small, so `4,500` may well mean 4.5.
+        let is_ambiguous = amount.matches(',').count() == 1 && !amount.contains('.');
+        if is_ambiguous {
+            amount.to_owned()
+        } else {
+            without_separators(amount)
+        }
     }
 
     pub(crate) fn text(&self, name: &str) -> String {
@@ -195,6 +209,14 @@ mod tests {
     }
 
     #[test]
+    fn stored_value_keeps_its_spaces_until_it_is_edited() {
+        let field = crate::html::input("Rule name", "id", "a ", "").into_string();
+        assert!(field.contains(r#"name="stored_id" value="a ""#), "{field}");
+        assert_eq!(Params::parse(b"id=a+&stored_id=a+").unwrap().get("id"), "a ");
+        assert_eq!(Params::parse(b"id=b+&stored_id=a+").unwrap().get("id"), "b");
+    }
+
+    #[test]
     fn only_thousands_separators_are_removed() {
         for (typed, read) in [
             (" 1,000,000 ", "1000000"),
@@ -221,7 +243,13 @@ mod tests {
 
     #[test]
     fn price_may_have_a_dollar_sign() {
-        for (typed, read) in [("$0.02", "0.02"), ("$ 1,200", "1200"), ("5 $", "5"), ("$", "$")] {
+        for (typed, read) in [
+            ("$0.02", "0.02"),
+            ("$ 1,200.50", "1200.50"),
+            ("4,500", "4,500"),
+            ("5 $", "5"),
+            ("$", "$"),
+        ] {
             assert_eq!(form("price", typed).price("price"), read);
         }
     }

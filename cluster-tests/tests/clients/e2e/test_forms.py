@@ -44,6 +44,13 @@ def test_a_group_of_checkboxes_is_marked(ui, bucket):
     ui.check("marked-group")
 
 
+def test_only_typed_names_are_trimmed(ui, s3, bucket):
+    s3.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": [{"Key": "keep ", "Value": "1"}]})
+    ui.open(f"properties?bucket={bucket}")
+    ui.act("Set tags", "saved", fields={"tag-name-1": " new ", "tag-value-1": "2"})
+    assert {tag["Key"] for tag in s3.get_bucket_tagging(Bucket=bucket)["TagSet"]} == {"keep ", "new"}
+
+
 def test_a_query_form_marks_its_field(ui, bucket):
     ui.open(f"explain?caller=anonymous&permission=s3:PutObject&bucket={bucket}&key=a&size=lots")
     ui.sees("Size: expected a number")
