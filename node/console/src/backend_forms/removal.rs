@@ -74,6 +74,11 @@ fn forget_control(context: &ConsoleContext<'_>, name: &str) -> Html {
 }
 
 pub(crate) async fn remove(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
+    // The service checks this too, but reports it as a conflict.
+    if !is_allowed(context) {
+        let why = "Only an admin with access to all buckets may remove a backend.";
+        return Err(Problem::new(StatusCode::FORBIDDEN, why));
+    }
     let request = ChangeBackendRequest {
         backend: context.params.text("name"),
         action: BackendAction::Remove.into(),
