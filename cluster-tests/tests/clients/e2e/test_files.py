@@ -1,19 +1,16 @@
 """Downloads, incomplete uploads, and what the console offers and refuses on files."""
 
 import gzip
-import html
 import io
 import json
 import os
 import re
-import time
 import zipfile
 from pathlib import Path
 
-import pytest
 from browser import expect
 from cluster import unique
-from processes import program, succeed
+from processes import eventually, program, succeed
 from test_interruptions import content, text_file
 from test_objects import UNTIL, button, deny, fill, keys, open_dialog
 
@@ -60,7 +57,7 @@ def test_incomplete_upload_is_shown_and_aborted(ui, s3, bucket):
     ui.act("Abort", "Upload aborted.", fields={})
     ui.sees("No incomplete uploads")
     assert "Uploads" not in s3.list_multipart_uploads(Bucket=bucket)
-    assert "in incomplete uploads" not in get(ui, f"buckets?search={bucket}").text()
+    eventually(lambda: "in incomplete uploads" not in get(ui, f"buckets?search={bucket}").text(), "the parts to go")
 
 
 def test_uploads_of_one_key_span_pages(ui, s3, bucket):
@@ -131,32 +128,6 @@ def test_editing_a_rule_keeps_its_leading_slash(ui, s3, bucket):
 def test_a_refused_bucket_name_gives_its_rule(ui):
     for name, rule in [("ui", "it must have 3 to 63 characters"), ("192.168.1.1", "an IP address"), ("a..b", "adjacent dots")]:
         assert re.fullmatch(f"Invalid bucket: .*{rule}\\.", ui.post("create-bucket", bucket=name).text())
-
-
-@pytest.fixture
-def backends(cluster):
-    """The names of the backends. Their egress limits end with the test."""
-    names = [backend["name"] for backend in cluster.admin("backends", "list")]
-    yield names
-    for name in names:
-        cluster.admin("backends", "set", name, "--unset", "egress-limit")
-
-
-def test_a_spent_budget_gives_an_error_page(ui, visit, cluster, s3, bucket, backends):
-    s3.put_object(Bucket=bucket, Key="a", Body=os.urandom(1 << 20))
-    details = ui.post("share-link", bucket=bucket, key="a", lifetime="1h").json()["details"]
-    share = html.unescape(re.search(r'share\?token=[^"]*', details)[0])
-    for name in backends:
-        cluster.admin("backends", "set", name, "--egress-limit", "1KiB")
-    deadline = time.monotonic() + 30
-    while get(ui, share).ok and time.monotonic() < deadline:
-        time.sleep(0.2)
-    for visitor, path in [(ui, f"data?bucket={bucket}&key=a"), (visit(), share)]:
-        with visitor.refused(429):
-            assert visitor.page.goto(visitor.url + path).status == 429
-        expect(visitor.page.get_by_role("heading")).to_have_text("A limit is reached")
-        visitor.sees("An operator can raise it")
-        visitor.check()
 
 
 def test_zip_has_empty_folders_and_streams(ui, s3, bucket, tmp_path):

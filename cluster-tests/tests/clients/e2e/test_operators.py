@@ -104,6 +104,20 @@ def test_overview_shows_limits_and_folds_problems(ui, cluster):
     expect(ui.page.get_by_label("Quota")).to_have_value("40MiB")
 
 
+def test_a_spent_budget_gives_an_error_page(ui, visit, cluster, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="a", Body=bytes(1 << 20))
+    details = ui.post("share-link", bucket=bucket, key="a", lifetime="1h").json()["details"]
+    share = re.search(r'share\?token=[^"]*', details)[0]
+    cluster.admin("backends", "set", "one", "--egress-limit=1KiB")
+    eventually(lambda: not ui.context.request.get(ui.url + share).ok, "the limit to apply")
+    for visitor, path in [(ui, f"data?bucket={bucket}&key=a"), (visit(), share)]:
+        with visitor.refused(429):
+            assert visitor.page.goto(visitor.url + path).status == 429
+        expect(visitor.page.get_by_role("heading")).to_have_text("A limit is reached")
+        visitor.sees("An operator can raise it")
+        visitor.check()
+
+
 def test_invited_node_joins(ui, cluster, bucket):
     ui.act("Invite a node", "Join the new machine", fields={"lifetime": "24h"})
     ui.check("invitation")
