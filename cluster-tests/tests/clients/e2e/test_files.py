@@ -197,7 +197,10 @@ def test_a_reader_is_offered_what_works(visit, cluster, s3, bucket):
     cluster.admin("access", "grant", f"--user={user}", "--write", f"{other}/in/")
     ui.page.reload()
     expect(button(ui.page, "Move folder")).to_have_count(0)
-    button(open_dialog(ui, "Copy folder"), "Copy folder").click()
+    dialog = open_dialog(ui, "Copy folder")
+    expect(dialog.get_by_label("Destination bucket")).to_have_value("")
+    dialog.get_by_label("Destination bucket").fill(other)
+    button(dialog, "Copy folder").click()
     ui.sees("Objects copied: 1.")
     assert keys(s3, other) == ["in/f/a"]
 

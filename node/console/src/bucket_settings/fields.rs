@@ -45,27 +45,54 @@ pub(super) fn plain(name: &str, text: &str) -> Result<String, Problem> {
     ))
 }
 
-/// The field `prefix` of a rule, for [`prefix`].
-pub(super) fn prefix_input(stored: &str, hint: &str) -> Html {
-    html! { (input("Prefix", "prefix", stored, hint)) (hidden("stored_prefix", stored)) }
+/// A field with a key or a prefix, for [`path`].
+pub(super) fn path_input(label: &str, name: &str, stored: &str, hint: &str) -> Html {
+    let hint = if has_unusual_start(stored) {
+        hint.to_owned()
+    } else {
+        format!("{hint} A leading slash is dropped.")
+    };
+    html! { (input(label, name, stored, &hint)) (hidden(&format!("stored_{name}"), stored)) }
 }
 
-/// The field `prefix` as people type it. A stored prefix is kept, because keys can start with a slash or a space.
+fn has_unusual_start(path: &str) -> bool {
+    path.starts_with(|c: char| c == '/' || c.is_whitespace())
+}
+
+/// A key or a prefix as people type it. Keys can start with a slash or a space, so an unchanged value is kept, and so
+/// is the start of a value that replaces such a key.
+pub(super) fn path(form: &Params, name: &str) -> Result<String, Problem> {
+    let sent = form.verbatim(name);
+    let stored = form.verbatim(&format!("stored_{name}"));
+    if sent == stored {
+        return plain(name, sent);
+    }
+    let typed = if has_unusual_start(stored) {
+        sent.trim_end()
+    } else {
+        form.typed_prefix(name)
+    };
+    refuse_dot_segments(name, typed)?;
+    plain(name, typed)
+}
+
+/// Like [`path`] for the field `prefix`. Trimming must not make a rule publish or expire more objects.
 pub(super) fn prefix(form: &Params) -> Result<String, Problem> {
     let sent = form.verbatim("prefix");
-    if sent == form.verbatim("stored_prefix") {
-        return plain("prefix", sent);
-    }
-    let typed = form.typed_prefix("prefix");
-    // A slip must not publish or expire every object.
-    if typed.is_empty() && !sent.is_empty() {
+    let prefix = path(form, "prefix")?;
+    if prefix.is_empty() && !sent.is_empty() {
         return Err(Problem::field(
             "prefix",
             "enter a folder such as photos/, or leave it empty for the whole bucket.",
         ));
     }
-    refuse_dot_segments("prefix", typed)?;
-    plain("prefix", typed)
+    if !sent.ends_with(&prefix) && !prefix.ends_with('/') {
+        return Err(Problem::field(
+            "prefix",
+            "remove the space at its end. For a prefix that ends in one, use an S3 client.",
+        ));
+    }
+    Ok(prefix)
 }
 
 /// The position of the rule to remove.
@@ -98,6 +125,8 @@ mod tests {
             ("prefix=", Some("")),
             ("prefix=&stored_prefix=a/", Some("")),
             ("prefix=/logs/+&stored_prefix=/logs/+", Some("/logs/ ")),
+            ("prefix=/logs/old/&stored_prefix=/logs/", Some("/logs/old/")),
+            ("prefix=Draft+", None),
             ("prefix=/", None),
             ("prefix=../docs/", None),
         ] {

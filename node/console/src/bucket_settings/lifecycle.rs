@@ -6,7 +6,7 @@ use maud::{Html, html};
 
 use super::document::LIFECYCLE;
 use super::fields::{
-    add_or_replace, amount, is_plain, number, number_input, plain, position, prefix, prefix_input,
+    add_or_replace, amount, is_plain, number, number_input, path_input, plain, position, prefix,
 };
 use super::transitions::{CURRENT, NONCURRENT};
 use super::{BucketView, Editor, not_set};
@@ -104,7 +104,7 @@ fn fields(rule: &LifecycleFields) -> Html {
     html! {
         div.row {
             (input("Rule name", "id", &rule.id, "Unique in this bucket."))
-            (prefix_input(&rule.prefix, "Empty means the whole bucket."))
+            (path_input("Prefix", "prefix", &rule.prefix, "Empty means the whole bucket."))
         }
         div.row {
             (number_input("Expire objects after", "days", rule.days, "Days since they were written."))

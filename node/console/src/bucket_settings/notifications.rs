@@ -8,7 +8,7 @@ use node_common::human::{moment, span};
 use node_storage::objects::DeliveryStatus;
 use raft_time::{Clock, SystemClock};
 
-use super::fields::{add_or_replace, is_plain, plain, position, prefix, prefix_input};
+use super::fields::{add_or_replace, is_plain, path_input, plain, position, prefix};
 use super::{BucketView, Editor, not_set};
 use crate::context::ConsoleContext;
 use crate::done::Done;
@@ -147,7 +147,7 @@ fn fields(rule: &NotificationRule, granted: &[String]) -> Html {
             @for pattern in events { (checkbox(label(pattern), pattern, selected.contains(&pattern))) }
         }
         div.row {
-            (prefix_input(&rule.prefix, "Optional, such as uploads/. No wildcards."))
+            (path_input("Prefix", "prefix", &rule.prefix, "Optional, such as uploads/. No wildcards."))
             (input("Suffix", "suffix", &rule.suffix, "Optional, such as .jpg."))
         }
     }

@@ -9,7 +9,7 @@ use node_identity::grants::people;
 use serde_json::Value;
 
 use super::document::{BLOCK, POLICY};
-use super::fields::{position, prefix};
+use super::fields::{path_input, position, prefix};
 use super::statements::{Grant, READ, READ_WRITE, Statements, is_public};
 use super::{BucketView, Editor, not_set};
 use crate::context::ConsoleContext;
@@ -75,7 +75,7 @@ fn share_fields() -> Html {
     ];
     html! {
         (input("User name", "user", "", "For a person who signs on, the verified email or the user name on their Account page."))
-        (input("Prefix", "prefix", "", PREFIX_HINT))
+        (path_input("Prefix", "prefix", "", PREFIX_HINT))
         (radios("Access", "level", "read", &levels))
     }
 }
@@ -83,7 +83,7 @@ fn share_fields() -> Html {
 fn public_fields() -> Html {
     html! {
         p { "Anyone who can reach the S3 endpoint can download these objects without a key." }
-        (input("Prefix", "prefix", "", PREFIX_HINT))
+        (path_input("Prefix", "prefix", "", PREFIX_HINT))
         (checkbox("Also let anyone list their names", "list", false))
     }
 }

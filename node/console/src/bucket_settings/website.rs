@@ -11,11 +11,11 @@ use node_storage::objects::{may_have_lost_website, website_revision};
 use raft_machine::queries;
 use raft_types::records::DocumentKind;
 
+use super::fields::{path, path_input};
 use super::{BucketView, not_set};
 use crate::context::ConsoleContext;
 use crate::done::Done;
-use crate::html::{card_with, checkbox, destructive, dialog, input, name, notice, prose};
-use crate::objects::refuse_dot_segments;
+use crate::html::{card_with, checkbox, destructive, dialog, name, notice, prose};
 use crate::problem::Problem;
 use crate::store::buckets::WebsiteForm;
 
@@ -67,8 +67,8 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
         Err(problem) => return card_with("Website", html! {}, html! { p { (problem.message) } }),
     };
     let fields = html! {
-        (input("Index document", "index", website.index().unwrap_or("index.html"), "The page of each folder."))
-        (input("Error document", "error", website.error().unwrap_or_default(), "Optional, such as 404.html."))
+        (path_input("Index document", "index", website.index().unwrap_or("index.html"), "The page of each folder."))
+        (path_input("Error document", "error", website.error().unwrap_or_default(), "Optional, such as 404.html."))
         (checkbox("Let anyone read every object in this bucket without a key", "public", !site.is_configured && !was_site))
         p.hint { "Otherwise access stays as it is: visitors see what the policy or an ACL makes public." }
         @if was_site { p.hint { "The box starts unchecked, because the bucket may have been a website before an undelete or restore." } }
@@ -93,18 +93,17 @@ pub(crate) fn card(view: &BucketView<'_>, settings: &BucketSettings) -> Html {
 }
 
 pub(super) async fn publish(context: &ConsoleContext<'_>, bucket: &BucketName) -> Result<Done, Problem> {
-    let index = context.params.typed_prefix("index");
+    let index = path(&context.params, "index")?;
     if index.contains('/') {
         return Err(Problem::field(
             "index",
             "enter a file name without a folder, such as index.html.",
         ));
     }
-    let error = context.params.typed_prefix("error");
-    refuse_dot_segments("error", error)?;
+    let error = path(&context.params, "error")?;
     let form = WebsiteForm {
-        index,
-        error,
+        index: &index,
+        error: &error,
         make_public: context.params.has("public"),
     };
     let seen = context.params.seen().0;

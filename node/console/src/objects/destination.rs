@@ -11,20 +11,22 @@ const MAX_BUCKETS: u32 = 200;
 
 /// The values that a copy form starts with.
 pub(crate) struct Destination {
-    pub(crate) bucket: BucketName,
+    /// Empty if the user must name it.
+    pub(crate) bucket: String,
     pub(crate) path: String,
 }
 
 /// The source's own `path` if the login may write there. Otherwise that path below the first prefix that it may write
-/// to, in `bucket` or in another of its buckets.
+/// to in `bucket`. Another bucket may be public, so it is never proposed, but a writable one makes a copy possible.
 pub(crate) async fn propose(
     context: &ConsoleContext<'_>,
     bucket: &BucketName,
     rights: &BucketRights,
     path: &str,
 ) -> Option<Destination> {
-    if let Some(destination) = within(context, bucket, rights, path) {
-        return Some(destination);
+    if let Some(path) = writable_path(context, bucket, rights, path) {
+        let bucket = bucket.to_string();
+        return Some(Destination { bucket, path });
     }
     let request = ListBuckets {
         prefix: String::new(),
@@ -34,29 +36,29 @@ pub(crate) async fn propose(
     let listed = context.store.list_buckets(request).await.ok()?;
     let names: Vec<_> = listed.buckets.into_iter().map(|listed| listed.name).collect();
     let all = context.store.rights_among(&names).await.ok()?;
-    names
+    let path = names
         .iter()
-        .find_map(|name| within(context, name, all.get(name.as_str())?, path))
+        .find_map(|name| writable_path(context, name, all.get(name.as_str())?, path))?;
+    Some(Destination {
+        bucket: String::new(),
+        path,
+    })
 }
 
-fn within(
+fn writable_path(
     context: &ConsoleContext<'_>,
     bucket: &BucketName,
     rights: &BucketRights,
     path: &str,
-) -> Option<Destination> {
+) -> Option<String> {
     let policy = &*context.policy;
     let scopes = policy.prefixes(context.caller.access_key(), bucket.as_str());
     let mut prefixes = vec![String::new()];
     prefixes.extend(scopes);
     prefixes.extend(granted_prefixes(policy, &context.caller, bucket.as_str()));
     prefixes.extend(rights.shared_prefixes());
-    let path = prefixes
+    prefixes
         .iter()
         .map(|prefix| format!("{prefix}{path}"))
-        .find(|path| rights.can(Permission::PutObject, path))?;
-    Some(Destination {
-        bucket: bucket.clone(),
-        path,
-    })
+        .find(|path| rights.can(Permission::PutObject, path))
 }

@@ -75,7 +75,7 @@ pub(crate) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     let mut rows = Vec::new();
     for upload in &listed.uploads {
         let size = match size(context, &bucket, upload).await {
-            Ok(size) => bytes(size),
+            Ok(size) => size,
             Err(Error::NoSuchUpload) => continue,
             Err(Error::AccessDenied) => "You may not see it".to_owned(),
             Err(error) => return Err(error.into()),
@@ -117,9 +117,13 @@ pub(crate) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
     Ok(Page::new(format!("Incomplete uploads in {bucket}"), content))
 }
 
-/// The bytes in the parts of an upload.
-async fn size(context: &ConsoleContext<'_>, bucket: &BucketName, listed: &UploadInfo) -> Result<u64, Error> {
-    let mut request = ListParts {
+/// The size of an upload, from the first page of its parts.
+async fn size(
+    context: &ConsoleContext<'_>,
+    bucket: &BucketName,
+    listed: &UploadInfo,
+) -> Result<String, Error> {
+    let request = ListParts {
         upload: UploadRef {
             bucket: bucket.clone(),
             key: listed.key.clone(),
@@ -128,15 +132,13 @@ async fn size(context: &ConsoleContext<'_>, bucket: &BucketName, listed: &Upload
         after: 0,
         limit: BATCH as u32,
     };
-    let mut size = 0;
-    loop {
-        let page = context.store.list_parts(request.clone()).await?;
-        size += page.parts.iter().map(|part| part.size).sum::<u64>();
-        match page.parts.last() {
-            Some(last) if page.truncated => request.after = last.number.get().into(),
-            _ => return Ok(size),
-        }
-    }
+    let page = context.store.list_parts(request).await?;
+    let size = bytes(page.parts.iter().map(|part| part.size).sum());
+    Ok(if page.truncated {
+        format!("at least {size}")
+    } else {
+        size
+    })
 }
 
 pub(crate) async fn abort(context: &ConsoleContext<'_>) -> Result<Done, Problem> {

@@ -65,10 +65,10 @@ pub(super) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
                     @if reach.only_reads { " " (badge("", "Read only")) }
                 }
                 @if context.may::<calls::ListBuckets>() || reach.is_whole {
-                    td.number { (count(bucket.objects)) } td.number { (count(bucket.versions)) } td.number { div {
+                    td.number { (count(bucket.objects)) } td.number { (count(bucket.versions)) } td.number {
                         (bytes(bucket.bytes))
                         (incomplete_uploads(context, &bucket.name, rights.get(&bucket.name))?)
-                    } }
+                    }
                 } @else {
                     td.number colspan="3" { small { "Your key reaches a part of it" } }
                 }
