@@ -42,6 +42,7 @@ def test_cancel_discards_a_grant(ui, cluster, bucket):
     expect(rights).not_to_contain_text("Read and write")
     ui.check()
     ui.act("Create access key", "reaches nothing in", fields={"scopes": "mistyped"})
+    expect(ui.page.get_by_text("reaches nothing in")).to_be_in_viewport(ratio=1)
     ui.check("new-key")
 
 
