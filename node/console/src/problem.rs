@@ -29,7 +29,10 @@ impl Problem {
             Some((name, reason)) => naming_field(name, &reason),
             None => terms::translate(&message),
         };
-        if let Some(first) = message.get_mut(..1) {
+        // The name of an action keeps its spelling.
+        if !message.starts_with("s3:")
+            && let Some(first) = message.get_mut(..1)
+        {
             first.make_ascii_uppercase();
         }
         Self {
@@ -147,6 +150,15 @@ impl From<Error> for Problem {
 #[cfg(test)]
 mod tests {
     use super::{Error, Problem, StatusCode};
+
+    #[test]
+    fn action_name_is_not_capitalized() {
+        assert_eq!(
+            Problem::invalid("s3:GetObject fails").message,
+            "s3:GetObject fails"
+        );
+        assert_eq!(Problem::invalid("it fails").message, "It fails");
+    }
 
     #[test]
     fn field_is_blamed_only_for_its_value() {
