@@ -16,7 +16,7 @@ use crate::context::ConsoleContext;
 use crate::context::session::LIFETIME;
 use crate::done::Done;
 use crate::html::copyable;
-use crate::params::Params;
+use crate::params::{Params, typed_place};
 use crate::problem::Problem;
 
 /// Words of the service's refusals, and the fields that they concern.
@@ -154,7 +154,7 @@ fn new_key(form: &Params) -> Result<CreateAccessKeyRequest, Problem> {
             .lines()
             .map(str::trim)
             .filter(|line| !line.is_empty())
-            .map(|line| line.trim_start_matches("s3://").trim_start_matches('/'))
+            .map(typed_place)
             .map(str::to_owned)
             .collect(),
         expires_ms: form.parsed("expiry", parse_expiry)?,

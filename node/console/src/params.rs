@@ -162,6 +162,11 @@ impl Params {
     }
 }
 
+/// A typed `BUCKET` or `BUCKET/PREFIX`, which people also write as an `s3://` URL or with a leading slash.
+pub(crate) fn typed_place(text: &str) -> &str {
+    text.trim().trim_start_matches("s3://").trim_start_matches('/')
+}
+
 /// Whether surrounding spaces are data in a field.
 fn is_verbatim(name: &str) -> bool {
     // Object keys, parts of them, and listing cursors.

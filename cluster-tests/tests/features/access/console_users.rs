@@ -96,6 +96,26 @@ async fn pages_mark_your_own_key_and_offer_only_what_works() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn access_forms_accept_urls_and_mark_an_unknown_user() {
+    let (node, owner) = start().await;
+    let key = Key::from_command(&node, "users create boss --role admin --with-key");
+    let ui = key.log_in(&node).await;
+    let folder = ui.post("create-user", "name=ann&buckets=s3://files/f/").await;
+    assert_shows(folder, 400, &["files/f is a folder"]);
+    let created = ui.post("create-user", "name=ann&buckets=s3://files/").await;
+    assert_shows(created, 200, &["User created"]);
+    let granted = ui
+        .post("edit-rights", "kind=user&name=ann&grant=s3://files/f/")
+        .await;
+    assert_shows(granted, 200, &["Rights saved"]);
+    let page = user_page(&ui, "ann").await;
+    assert!(page.contains(">files<") && page.contains(">files/f/<"), "{page}");
+
+    let mistyped = owner.post("bucket-share", "user=anne").await;
+    assert_shows(mistyped, 400, &["Invalid user:", "there is no user"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn full_access_is_named_beside_folder_grants() {
     let (node, _, ui) = start_as_admin().await;
     assert_shows(ui.get("users", &[]).await, 200, &["Buckets with full access"]);

@@ -6,6 +6,7 @@ use crate::calls;
 use crate::context::ConsoleContext;
 use crate::done::Done;
 use crate::html::url;
+use crate::params::typed_place;
 use crate::problem::Problem;
 
 /// The fields of `edit-rights` that a person fills in.
@@ -60,7 +61,9 @@ pub(super) async fn edit_rights(context: &ConsoleContext<'_>) -> Result<Done, Pr
     if fields.all(|field| form.get(field).is_empty()) {
         return Err(blame(Problem::invalid("Enter a place, group or policy.")));
     }
-    let place = form.has("grant").then(|| form.typed_prefix("grant").to_owned());
+    let place = form
+        .has("grant")
+        .then(|| typed_place(form.get("grant")).to_owned());
     // An existing grant may end with a space.
     let revoked = form.has("revoke").then(|| form.verbatim("revoke").to_owned());
     let change = EntityChange::new(form.get("kind"), form.get("name"), |change| {

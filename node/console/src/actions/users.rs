@@ -7,7 +7,7 @@ use crate::calls;
 use crate::context::ConsoleContext;
 use crate::done::Done;
 use crate::html::url;
-use crate::params::Params;
+use crate::params::{Params, typed_place};
 use crate::problem::Problem;
 
 /// Words of the service's refusals, and the fields that they concern.
@@ -54,7 +54,7 @@ fn change(form: &Params) -> Result<UserChange, Problem> {
 fn buckets(form: &Params) -> Result<Vec<String>, Problem> {
     let words = form.get("buckets").split(',').flat_map(str::split_whitespace);
     let mut names = Vec::new();
-    for name in words.map(|word| word.trim_matches('/')) {
+    for name in words.map(|word| typed_place(word).trim_end_matches('/')) {
         if name.contains('/') {
             let advice =
                 format!("{name} is a folder. Leave it out, and use “Grant access” on the user's page.");

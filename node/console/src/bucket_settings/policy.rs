@@ -229,8 +229,21 @@ pub(super) async fn share(context: &ConsoleContext<'_>, bucket: &BucketName) -> 
         },
         allows_listing: true,
     };
-    add(context, bucket, &grant).await?;
+    let added = add(context, bucket, &grant).await;
+    added.map_err(|problem| blame_unknown_user(problem, &user))?;
     Ok(Done::message("Bucket shared."))
+}
+
+/// The gateway's refusal names a statement of the policy, which the form does not show.
+fn blame_unknown_user(problem: Problem, user: &str) -> Problem {
+    let refusal = format!("names the principal {user}, which is not a user");
+    if problem.message.contains(&refusal) {
+        let advice =
+            format!("there is no user “{user}”. Enter a user's exact name, not a group or an access key.");
+        Problem::field("user", advice)
+    } else {
+        problem
+    }
 }
 
 async fn add(context: &ConsoleContext<'_>, bucket: &BucketName, grant: &Grant<'_>) -> Result<(), Problem> {
