@@ -137,6 +137,7 @@ impl From<Error> for Problem {
                 StatusCode::TOO_MANY_REQUESTS,
                 "Your request rate or your share of this node is used up. Try again in a moment.",
             ),
+            Error::BudgetSpent => Self::new(StatusCode::TOO_MANY_REQUESTS, wording::conflict(&error)),
             Error::Unavailable { .. } => Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "The cluster has no leader or no usable backend right now. Try again in a moment.",

@@ -110,7 +110,7 @@ def test_a_spent_budget_gives_an_error_page(ui, visit, cluster, s3, bucket):
     share = re.search(r'share\?token=[^"]*', details)[0]
     cluster.admin("backends", "set", "one", "--egress-limit=1KiB")
     eventually(lambda: not ui.context.request.get(ui.url + share).ok, "the limit to apply")
-    for visitor, path in [(ui, f"data?bucket={bucket}&key=a"), (visit(), share)]:
+    for visitor, path in [(ui, f"data?bucket={bucket}&key=a"), (ui, f"zip?bucket={bucket}"), (visit(), share)]:
         with visitor.refused(429):
             assert visitor.page.goto(visitor.url + path).status == 429
         expect(visitor.page.get_by_role("heading")).to_have_text("A limit is reached")

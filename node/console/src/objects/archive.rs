@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use api_s3::port::{BucketName, Error, ObjectKey, UnixMillis};
 use bytes::Bytes;
-use futures_util::{TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
 use http::header::CONTENT_DISPOSITION;
 use http_body_util::{BodyExt, StreamBody};
@@ -61,15 +61,18 @@ pub(crate) async fn download(context: &ConsoleContext<'_>) -> Result<Reply, Prob
     };
     let requester = context.store.admit_transfer()?;
     let (sender, mut receiver) = mpsc::channel(1);
-    // Ends at its next send once the response is dropped. An error breaks the connection.
+    // Ends at its next send once the response is dropped. An error after the first bytes breaks the connection.
     tokio::spawn(requester.scope(async move {
         if let Err(error) = archive.write(&sender).await {
             tracing::info!(%error, "a folder download broke off");
-            let _ = sender.send(Err(Error::Internal)).await;
+            let cause = error.downcast::<Error>().map_or(Error::Internal, |cause| *cause);
+            let _ = sender.send(Err(cause)).await;
         }
     }));
-    let body =
-        StreamBody::new(stream::poll_fn(move |context| receiver.poll_recv(context)).map_ok(Frame::data));
+    // Until the first bytes are sent, a failure can still get an error page.
+    let first = receiver.recv().await.ok_or(Error::Internal)??;
+    let rest = stream::poll_fn(move |context| receiver.poll_recv(context));
+    let body = StreamBody::new(stream::iter([Ok(first)]).chain(rest).map_ok(Frame::data));
     let mut response = reply(StatusCode::OK, "application/zip", "").map(|_| body.boxed_unsync());
     response
         .headers_mut()
@@ -104,15 +107,14 @@ impl Archive {
                 key: key.clone(),
                 version: None,
             };
-            let mut download = match self.store.get(&object, u64::MAX).await.map_err(Problem::from) {
+            let mut download = match self.store.get(&object, u64::MAX).await {
                 Ok(download) => download,
-                Err(problem)
-                    if problem.status.is_server_error()
-                        || problem.status == StatusCode::TOO_MANY_REQUESTS =>
-                {
-                    return Err(problem.message.into());
-                }
-                Err(problem) => {
+                Err(error) => {
+                    let problem = Problem::from(error.clone());
+                    // These say nothing about the object, so an archive without it would only look complete.
+                    if problem.status.is_server_error() || problem.status == StatusCode::TOO_MANY_REQUESTS {
+                        return Err(error.into());
+                    }
                     omissions.push(format!("{:?}: {}\n", key.as_str(), problem.message));
                     continue;
                 }
