@@ -6,6 +6,7 @@ pub(crate) mod removal;
 use api_admin::proto::{BackendEdit, EditedBackend, GetSettingsRequest};
 use maud::{Html, html};
 use node_admin::handlers::backend_edits::shown_entry;
+use node_cluster::warnings;
 use node_common::human::bytes;
 use node_config::parse_size;
 use raft_machine::queries;
@@ -285,8 +286,8 @@ pub(crate) async fn add(context: &ConsoleContext<'_>) -> Result<Done, Problem> {
         return Err(Problem::invalid(UNMANAGED));
     }
     let form = &context.params;
-    let added = context.call::<calls::AddBackend>(addition(form)?).await;
-    let added = added.map_err(|problem| refusals::reword(form, problem))?;
+    let call = Box::pin(context.call::<calls::AddBackend>(addition(form)?));
+    let added = in_terms_of(form, call).await?;
     // The rest names the command that the page has a control for.
     let purpose = added
         .purpose
@@ -312,8 +313,8 @@ pub(crate) async fn save(context: &ConsoleContext<'_>) -> Result<Done, Problem> 
     let edit = difference(&context.params, &entry)?;
     let is_connection = |item: &String| CONNECTION.contains(&item.split('=').next().unwrap_or_default());
     let outdates_kit = edit.set.iter().chain(&edit.unset).any(is_connection);
-    let saved = context.call::<calls::UpdateBackend>(edit).await;
-    let saved = saved.map_err(|problem| refusals::reword(&context.params, problem))?;
+    let call = Box::pin(context.call::<calls::UpdateBackend>(edit));
+    let saved = in_terms_of(&context.params, call).await?;
     if !saved.applied {
         let why = format!(
             "this moves today into another billing month, so the budgets would no longer count the usage so far. To \
@@ -326,6 +327,13 @@ pub(crate) async fn save(context: &ConsoleContext<'_>) -> Result<Done, Problem> 
         (limits(&saved))
         @if outdates_kit { p { (prose(NEW_KIT)) } }
     }))
+}
+
+/// Runs a call, and rewords its warnings and its refusal for the form.
+async fn in_terms_of<T>(form: &Params, call: impl Future<Output = Result<T, Problem>>) -> Result<T, Problem> {
+    let (result, notes) = warnings::collect(call).await;
+    warnings::add(notes.into_iter().map(refusals::reword_warning));
+    result.map_err(|problem| refusals::reword(form, problem))
 }
 
 fn limits(edited: &EditedBackend) -> Html {

@@ -60,6 +60,17 @@ pub(super) fn reword(form: &Params, problem: Problem) -> Problem {
     reworded
 }
 
+/// Names a limit by its label in a warning of the form `backends[N].KEY: TEXT`.
+pub(super) fn reword_warning(warning: String) -> String {
+    let labelled = |warning: &str| {
+        let (_, rest) = warning.strip_prefix("backends[")?.split_once("].")?;
+        let (key, text) = rest.split_once(": ")?;
+        let field = limit_fields().find(|field| field.key == key)?;
+        Some(format!("“{}” {text}", field.label))
+    };
+    labelled(&warning).unwrap_or(warning)
+}
+
 /// The field that the cause names first, and the cause without its details.
 fn failed_trial(form: &Params, message: &str) -> Option<(&'static str, String)> {
     let rest = message.strip_prefix("Nothing was changed")?;
@@ -157,6 +168,14 @@ mod tests {
             reworded("request_limits[2].operations: \"class_c\" is unknown"),
             "Invalid class_c_limit: \"class_c\" is unknown"
         );
+    }
+
+    #[test]
+    fn warning_names_the_label_of_a_limit() {
+        let about_limit = "backends[1].egress_byte_limit: is 1024 bytes".to_owned();
+        assert_eq!(reword_warning(about_limit), "“Egress per month” is 1024 bytes");
+        let other = "backends[1].path: is on the system disk";
+        assert_eq!(reword_warning(other.to_owned()), other);
     }
 
     #[test]
