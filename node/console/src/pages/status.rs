@@ -9,6 +9,7 @@ use super::remedies::{self, RemedyLink};
 use super::safety;
 use crate::context::ConsoleContext;
 use crate::html::{badge, name, prose};
+use crate::problem::terms::translate;
 
 pub(super) fn section(context: &ConsoleContext<'_>, health: &Health) -> Html {
     content(health, |link| link.is_offered(context))
@@ -101,7 +102,7 @@ fn folded(group: &Group<'_>, links: &[RemedyLink]) -> Html {
 fn message(line: &Line<'_>) -> Html {
     html! {
         @if !line.nodes.is_empty() { strong { (line.nodes.join(", ")) ": " } }
-        (prose(line.what)) " " small { "[" (line.code) "]" }
+        (prose(&translate(line.what))) " " small { "[" (line.code) "]" }
     }
 }
 
@@ -135,6 +136,16 @@ mod tests {
             assert!(page.contains("no recovery kit &lt;yet&gt;"), "{page}");
             assert_eq!(page.contains("No problems found"), severity == "note");
         }
+    }
+
+    #[test]
+    fn finding_names_no_config_key() {
+        let page = page(vec![StatusFinding {
+            severity: "note".to_owned(),
+            what: "delete objects, or raise the bucket's `quota_bytes`".to_owned(),
+            ..StatusFinding::default()
+        }]);
+        assert!(page.contains("delete objects, or raise its quota"), "{page}");
     }
 
     #[test]

@@ -26,7 +26,7 @@ const REFUSALS: [(&str, &str, &str); 15] = [
 
 /// Phrases and their replacements.
 #[rustfmt::skip]
-const PHRASES: [(&str, &str); 10] = [
+const PHRASES: [(&str, &str); 11] = [
     ("raise the bucket's quota_bytes", "have an admin raise the quota on the bucket's Properties page"),
     ("raise their quota_bytes", "raise their quotas"),
     ("lower its quota_bytes", "lower its quota"),
@@ -35,6 +35,8 @@ const PHRASES: [(&str, &str); 10] = [
     ("storage class STANDARD would have too few backends or failure domains; first add a backend to the class, or change it with \
       `holdfast admin classes set`", "objects would have too few backends or failure domains; first add one, or click “Choose backends”"),
     ("add one, or lower replication.factor", "add another backend first, or lower the factor in the cluster settings"),
+    // In findings of the status.
+    ("raise the bucket's `quota_bytes`", "raise its quota"),
     // In warnings.
     ("stays for garbage.min_age", "stays for the waiting time"),
     ("alerts.url: ", "The webhook URL "),
