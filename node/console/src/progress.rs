@@ -7,6 +7,7 @@
 use http::StatusCode;
 
 use crate::done::Done;
+use crate::html::count;
 use crate::params::Params;
 use crate::problem::Problem;
 
@@ -18,10 +19,12 @@ pub(crate) struct Progress {
     pub(crate) after: Option<String>,
     pub(crate) done: u64,
     pub(crate) failed: u64,
-    /// The objects that the first step found.
+    /// The objects that the first step found; 0 if the action does not count them.
     pub(crate) total: u64,
     /// The first failures, with their keys.
     pub(crate) reasons: String,
+    /// Whether it was continued after a stop or an interruption.
+    was_continued: bool,
     /// The status of this step's first failure.
     status: Option<StatusCode>,
 }
@@ -38,6 +41,7 @@ impl Progress {
             failed: number("failed")?,
             total: number("total")?,
             reasons: form.text("reasons"),
+            was_continued: form.has("continued") || form.has("was_continued"),
             status: None,
         })
     }
@@ -45,6 +49,15 @@ impl Progress {
     /// The total, also if objects were added since the first step.
     pub(crate) fn total(&self) -> u64 {
         self.total.max(self.done + self.failed)
+    }
+
+    /// The number of finished objects, for a message. A step whose response was lost has removed objects that no later
+    /// step can count.
+    pub(crate) fn done_text(&self) -> String {
+        let is_complete = self.total > 0 && self.done >= self.total;
+        let may_be_more = self.was_continued && !is_complete;
+        let bound = if may_be_more { "at least " } else { "" };
+        format!("{bound}{}", count(self.done))
     }
 
     pub(crate) fn note_failure(&mut self, key: &str, problem: &Problem) {
@@ -63,13 +76,14 @@ impl Progress {
     }
 
     pub(crate) fn unfinished(self, message: String) -> Done {
-        let next = vec![
+        let mut next = vec![
             ("after", self.after.unwrap_or_default()),
             ("done", self.done.to_string()),
             ("failed", self.failed.to_string()),
             ("total", self.total.to_string()),
             ("reasons", self.reasons),
         ];
+        next.extend(self.was_continued.then(|| ("was_continued", String::new())));
         Done::unfinished(message, next)
     }
 }

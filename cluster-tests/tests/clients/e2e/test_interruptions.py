@@ -161,7 +161,7 @@ def test_a_move_stops_and_continues_after_a_reload(ui, s3, crowded):
 
 @pytest.mark.parametrize(("page", "label", "result"), [
     ("browse", "Delete folder", "Objects deleted: 2,001."),
-    ("properties", "Empty bucket", "Bucket emptied. Items deleted: 2,001."),
+    ("properties", "Empty bucket", "Bucket emptied. Items deleted: at least 2,001."),
 ])
 def test_a_deletion_continues_after_a_lost_request(ui, s3, crowded, page, label, result):
     ui.open(f"{page}?bucket={crowded}&prefix=f/")
@@ -240,3 +240,11 @@ def test_a_move_passes_over_a_ticked_object_that_is_gone(ui, s3, bucket):
     response = ui.post("move-selected", bucket=bucket, to_bucket=bucket, to="g", **{"item:a": "", "item:b": ""})
     assert response.json()["message"] == "Objects moved: 1."
     assert keys(s3, bucket) == ["g/b"]
+
+
+@pytest.mark.parametrize("action, verb", [("move", "moved"), ("delete-folder", "deleted")])
+def test_a_count_that_lacks_a_lost_step_says_so(ui, s3, bucket, action, verb):
+    fill(s3, bucket, "f/c")
+    position = {"after": "f/a", "done": "1", "total": "3", "continued": ""}
+    response = ui.post(action, bucket=bucket, prefix="f/", to_bucket=bucket, to="g", **position)
+    assert response.json()["message"] == f"Objects {verb}: at least 2."

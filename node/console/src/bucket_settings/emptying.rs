@@ -70,7 +70,7 @@ pub(super) async fn run(context: &ConsoleContext<'_>, bucket: &BucketName) -> Re
     };
     let outcome = Box::pin(emptying.step()).await;
     let progress = emptying.progress;
-    let deleted = format!("Items deleted: {}.", count(progress.done));
+    let deleted = format!("Items deleted: {}.", progress.done_text());
     match outcome {
         Err(problem) => {
             let message = format!("Emptying stopped. {deleted} {}", problem.message);

@@ -71,12 +71,12 @@ pub(crate) async fn transfer(
         return Err(Error::AccessDenied.into());
     }
     let verb = if mode == Mode::Move { "moved" } else { "copied" };
-    let finished = |objects: u64| {
+    let finished = |objects: &str| {
         let place = [
             ("bucket", transfer.to_bucket.as_str()),
             ("prefix", folder_of(&transfer.to)),
         ];
-        Done::message(format!("Objects {verb}: {}.", count(objects))).then(url("browse", &place))
+        Done::message(format!("Objects {verb}: {objects}.")).then(url("browse", &place))
     };
     if is_single {
         let source = form.object()?;
@@ -84,7 +84,7 @@ pub(crate) async fn transfer(
         if mode == Mode::Move {
             delete_source(context, &source, etag).await?;
         }
-        return Ok(finished(1));
+        return Ok(finished("1"));
     }
 
     let mut progress = Progress::of(form)?;
@@ -117,7 +117,7 @@ pub(crate) async fn transfer(
         let message = so_far(&progress);
         return Ok(progress.unfinished(message));
     }
-    Ok(finished(progress.done))
+    Ok(finished(&progress.done_text()))
 }
 
 struct Transfer<'a> {

@@ -122,7 +122,7 @@ pub(crate) async fn several(
     if progress.failed > 0 {
         return Err(progress.failure(&counts));
     }
-    let done = Done::message(format!("Objects deleted: {deleted}."));
+    let done = Done::message(format!("Objects deleted: {}.", progress.done_text()));
     Ok(match then {
         Some(location) => done.then(location),
         None => done,
