@@ -14,6 +14,8 @@ from processes import eventually, program, succeed
 from test_interruptions import content, text_file
 from test_objects import UNTIL, button, deny, fill, keys, open_dialog
 
+# The parts of an aborted upload count until they have this age.
+CONFIG = {"garbage": {"min_age": "0s"}}
 PART = 5 << 20
 
 

@@ -108,7 +108,7 @@ pub(crate) async fn page(context: &ConsoleContext<'_>) -> Result<Page, Problem> 
         section.card {
             @if rows.is_empty() { (empty("No incomplete uploads", "An upload appears here until it completes or is aborted.")) }
             @else {
-                p.hint { "They count against quotas until they complete or are aborted. A lifecycle rule can abort old ones." }
+                p.hint { "They count against quotas, also for five minutes by default after they are aborted. A lifecycle rule can abort old ones." }
                 (table("Incomplete uploads", &titles, html! { @for row in &rows { (row) } }))
             }
             (next_page(next))
@@ -148,5 +148,5 @@ pub(crate) async fn abort(context: &ConsoleContext<'_>) -> Result<Done, Problem>
         upload: UploadId::new(context.params.required("upload")?),
     };
     context.store.abort_upload(upload).await?;
-    Ok(Done::message("Upload aborted."))
+    Ok(Done::message("Upload aborted. Its space is freed after a delay."))
 }
