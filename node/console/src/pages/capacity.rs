@@ -55,7 +55,7 @@ fn content(
         @for backend in backends.iter().filter(|backend| backend.state() != BackendState::Removed) {
             @let usage = month.backends.iter().find(|usage| usage.name == backend.name && !usage.removed);
             tr {
-                th scope="row" { a href={ "backends#backend-" (backend.name) } { (backend.name) } (badges(backend, drains, health)) }
+                th scope="row" { (backend.name) (badges(backend, drains, health)) }
                 td.gauges { (space(backend, health.spaces.iter().find(|space| space.backend == backend.name))) }
                 td.gauges { @if let Some(usage) = usage { (budgets(usage)) } }
                 td.number {
