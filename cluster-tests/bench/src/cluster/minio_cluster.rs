@@ -8,22 +8,26 @@ use std::{fs, io};
 
 use cluster_tests_kit::process::Process;
 use cluster_tests_kit::wait;
-use cluster_tests_provider::programs;
+use cluster_tests_provider::{BUCKET, programs};
 
 use super::peers::PeerRun;
+use super::{head, send_all, signer};
 use crate::endpoint::{Endpoint, Tls, trusting};
 use crate::servers::status_of;
-use crate::suite::{ACCESS_KEY, SECRET_KEY, SuiteError};
+use crate::suite::{ACCESS_KEY, MIB, SECRET_KEY, SuiteError};
 
 /// In a container, distributed MinIO refuses loopback addresses. RFC 5737 reserves this one for documentation.
 pub(super) const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 const PORTS: [u16; 3] = [9001, 9002, 9003];
-/// Succeeds once the other two nodes form a write quorum, so no round starts with a drive offline.
+/// Succeeds once the other two nodes report drives for a write quorum.
 const HEALTH: &str = "/minio/health/cluster?maintenance=true";
 /// A name and 32 bytes in Base64, for the built-in KMS.
 const KMS_KEY: &str = "bench:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 const START_LIMIT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(100);
+const WRITE_POLL: Duration = Duration::from_millis(500);
+/// The output of all three nodes, in the run's folder.
+pub(super) const LOG: &str = "minio.log";
 
 /// Returns one node's endpoint and the processes. Needs a private network namespace that has [`ADDRESS`].
 pub(super) fn start(run: &PeerRun) -> Result<(Endpoint, Vec<Process>), SuiteError> {
@@ -35,7 +39,7 @@ pub(super) fn start(run: &PeerRun) -> Result<(Endpoint, Vec<Process>), SuiteErro
     };
     let scheme = if run.tls { "https" } else { "http" };
     let program = programs::find("minio").ok_or(SuiteError::NoMinio)?;
-    let log = folder.join("minio.log");
+    let log = folder.join(LOG);
     let addresses = PORTS.map(|port| SocketAddr::from((ADDRESS, port)));
     let drives = PORTS.map(|port| format!("{scheme}://{ADDRESS}:{port}{}/{port}", folder.display()));
     let mut servers = Vec::new();
@@ -65,6 +69,26 @@ pub(super) fn start(run: &PeerRun) -> Result<(Endpoint, Vec<Process>), SuiteErro
         return Err(SuiteError::MinioCluster(fs::read_to_string(&log)?));
     }
     Ok((endpoint(addresses[0]), servers))
+}
+
+/// Waits until a write through `endpoint` reaches all three drives. The bucket must exist.
+///
+/// The health check counts the drives that their own nodes report, even if this node has not connected to them yet.
+/// Until it has, it writes to a bare quorum, and any error on one drive fails the request.
+pub(super) fn wait_for_drives(folder: &Path, endpoint: &Endpoint) -> Result<(), SuiteError> {
+    let mut attempt = 0_u32;
+    let reaches_all_drives = || {
+        // A new key each time, because MinIO heals earlier writes in the background.
+        attempt += 1;
+        let path = format!("{BUCKET}/probe-{attempt}");
+        // Small objects are stored with their metadata, and take another route between the nodes.
+        let put = head(&signer(), "PUT", &format!("/{path}"), MIB);
+        send_all("probe the drives", endpoint.clone(), vec![put], vec![0; MIB]).ok()?;
+        let has_shard = |port: u16| folder.join(format!("{port}/{path}/xl.meta")).exists();
+        PORTS.into_iter().all(has_shard).then_some(())
+    };
+    wait::blocking(START_LIMIT, WRITE_POLL, reaches_all_drives)
+        .ok_or_else(|| SuiteError::MinioCluster("no write reached all three drives".to_owned()))
 }
 
 /// Writes a self-signed certificate where MinIO looks for it, and makes the nodes trust it. MinIO then also uses TLS

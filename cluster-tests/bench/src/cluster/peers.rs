@@ -268,6 +268,9 @@ impl PeerRun {
         {
             first_write()?;
         }
+        if self.server == Server::Minio {
+            minio_cluster::wait_for_drives(&self.folder, &endpoint)?;
+        }
         if self.sse_s3 {
             enable_sse_s3(&endpoint, &signer)?;
         }
