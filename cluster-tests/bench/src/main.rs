@@ -197,6 +197,7 @@ fn keep_logs(plan: &Plan, out: &std::path::Path) {
         }
     }
     let _ = std::fs::copy(plan.disk.join("rclone/rclone.log"), out.join("rclone.log"));
+    let _ = std::fs::copy(plan.disk.join("peer/minio.log"), out.join("minio.log"));
 }
 
 fn finish(report: &report::Report, out: &std::path::Path) -> ExitCode {

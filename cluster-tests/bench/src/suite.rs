@@ -235,6 +235,24 @@ pub(crate) enum SuiteError {
         /// One of them.
         first: String,
     },
+    /// One side of a comparison failed.
+    #[error("{side}: {source}")]
+    Side {
+        /// Its name in the report.
+        side: &'static str,
+        /// Why it failed.
+        source: Box<SuiteError>,
+    },
+}
+
+impl SuiteError {
+    /// Names the side of a comparison that failed.
+    pub(crate) fn of(self, side: &'static str) -> Self {
+        Self::Side {
+            side,
+            source: Box::new(self),
+        }
+    }
 }
 
 /// Runs every measurement. Figures measured before a failure are in the report all the same.

@@ -26,8 +26,6 @@ const KMS_KEY: &str = "bench:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 const START_LIMIT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(100);
 const WRITE_POLL: Duration = Duration::from_millis(500);
-/// The output of all three nodes, in the run's folder.
-pub(super) const LOG: &str = "minio.log";
 
 /// Returns one node's endpoint and the processes. Needs a private network namespace that has [`ADDRESS`].
 pub(super) fn start(run: &PeerRun) -> Result<(Endpoint, Vec<Process>), SuiteError> {
@@ -39,7 +37,7 @@ pub(super) fn start(run: &PeerRun) -> Result<(Endpoint, Vec<Process>), SuiteErro
     };
     let scheme = if run.tls { "https" } else { "http" };
     let program = programs::find("minio").ok_or(SuiteError::NoMinio)?;
-    let log = folder.join(LOG);
+    let log = folder.join("minio.log");
     let addresses = PORTS.map(|port| SocketAddr::from((ADDRESS, port)));
     let drives = PORTS.map(|port| format!("{scheme}://{ADDRESS}:{port}{}/{port}", folder.display()));
     let mut servers = Vec::new();

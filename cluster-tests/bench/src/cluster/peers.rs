@@ -122,7 +122,8 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
         }
         for row in &plan.rows {
             for ((server, binary), column) in sides.iter().zip(&mut columns) {
-                let sample = take_sample(plan, *server, binary, *row)?;
+                let sample =
+                    take_sample(plan, *server, binary, *row).map_err(|error| error.of(column.title))?;
                 eprintln!(
                     "{}: {}: {:.2}/s",
                     column.title,

@@ -46,6 +46,17 @@ enum Side<'a> {
     Baseline(&'a Path),
 }
 
+impl Side<'_> {
+    fn title(self) -> &'static str {
+        match self {
+            Self::Minio => "MinIO with SSE-S3",
+            Self::Holdfast | Self::ServingNodes => "Holdfast",
+            Self::Disk => "Raw disk",
+            Self::Baseline(_) => "Baseline",
+        }
+    }
+}
+
 /// One value per round. Empty if the side was not measured.
 #[derive(Default, Serialize)]
 struct Series(Vec<f64>);
@@ -221,7 +232,13 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
     for round in 1..=plan.rounds {
         eprintln!("speed: round {round} of {}", plan.rounds);
         for side in &sides {
-            rounds.run(plan, *side, &rows)?;
+            if let Err(error) = rounds.run(plan, *side, &rows) {
+                // After the first round, every side has results.
+                if round > 1 {
+                    report_rounds(&rounds, &targets, report);
+                }
+                return Err(error.of(side.title()));
+            }
         }
         sides.reverse();
     }
