@@ -112,6 +112,7 @@ fn features_times_every_interface() {
         "| S3: CopyObject, other bucket | 12 MB |",
         "| CLI: undelete | 50 keys |",
         "| Console: page overview | 100 keys |",
+        "| Console: download as ZIP, repeated | 12 MB |",
         "| CLI: keys rotate-master |",
     ] {
         assert!(report.contains(expected), "{report}");

@@ -87,6 +87,10 @@ impl Console {
             }
             Ok(response.took)
         });
+        timings.repeat_at_most(uploaded, "Console: download as ZIP, repeated", size, |run| {
+            let key = s3::key(content, "console", run);
+            self.download_zip(&[("bucket", OBJECTS), ("prefix", key.as_str())], bytes.len())
+        });
     }
 
     pub(super) fn time_pages(&self, tree: &Tree, timings: &mut Timings) {
@@ -129,13 +133,7 @@ impl Console {
         let selection = [("bucket", name), ("prefix", path.as_str())];
         let size = format!("{} keys", tree.per_folder());
         timings.once("Console: download a folder", &size, || {
-            let archive = self.get("zip", &selection)?;
-            if archive.body.len() < tree.per_folder() * s3::FILLER_BYTES {
-                return Err(SuiteError::Invalid(
-                    "the folder's archive is too short".to_owned(),
-                ));
-            }
-            Ok(archive.took)
+            self.download_zip(&selection, tree.per_folder() * s3::FILLER_BYTES)
         });
         timings.once("Console: copy a folder", &size, || {
             let fields = [selection, [("to_bucket", name), ("to", "copy/")]].concat();
@@ -153,6 +151,15 @@ impl Console {
                 .post("plan-restore", &[("bucket", name), ("snapshot", SNAPSHOT)])?
                 .took)
         });
+    }
+
+    /// The selected objects have `length` bytes in all, which do not compress.
+    fn download_zip(&self, selection: Fields<'_>, length: usize) -> Timed {
+        let archive = self.get("zip", selection)?;
+        if archive.body.len() < length {
+            return Err(SuiteError::Invalid("the ZIP file is too short".to_owned()));
+        }
+        Ok(archive.took)
     }
 
     /// Posts an action again with the fields of `next`, until a response has none.
