@@ -33,6 +33,8 @@ use requests::RequestRows;
 pub(crate) enum Profile {
     /// A round trip of 30 ms, 10 MB/s per connection and 40 MB/s in all.
     Regional,
+    /// A round trip of 45 ms, 7 MB/s per connection and 40 MB/s in all.
+    Continental,
     /// A round trip of 80 ms, 5 MB/s per connection and 25 MB/s in all.
     Overseas,
 }
@@ -41,6 +43,7 @@ impl Profile {
     fn conditions(self) -> Conditions {
         let (milliseconds, connection_rate, link_rate) = match self {
             Self::Regional => (30, 10e6, 40e6),
+            Self::Continental => (45, 7e6, 40e6),
             Self::Overseas => (80, 5e6, 25e6),
         };
         Conditions {
