@@ -56,7 +56,6 @@ pub(crate) enum Part {
     /// 1,000 uploads and 2,000 downloads at 16 KiB/s on one of three nodes: failures, memory and a small GET's p99.
     SlowClients,
     /// The cluster that `holdfast init` sets up, compared with MinIO and SeaweedFS. Needs user namespaces.
-    #[value(alias = "minio-cluster")]
     Peers,
     /// The same cluster with --objects of 1 KiB: write rate, disk space, memory, and the repair of a lost disk.
     SmallObjects,
