@@ -1,6 +1,6 @@
 //! Keyring deltas, which let a new key reach the backends without a rewrite of all keys (ADR 5).
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use futures_util::future::join_all;
 use node_crypto::keys::KeyringContents;
 use raft::View;
 use raft_machine::{named_keys, queries};
-use raft_types::Feature;
 use raft_types::records::Identity;
+use raft_types::{BucketId, Feature};
 use tokio::time::timeout;
 
 use super::contents::{self, ContentsError};
@@ -28,22 +28,12 @@ impl BucketKeys {
         &self,
         targets: &[Arc<AttachedBackend>],
     ) -> Result<Option<u64>, ContentsError> {
-        let view = self.metadata.local();
-        let Some(recorded) = queries::keyring(&view)? else {
-            return Ok(None);
-        };
-        // Releases before level 7 would delete a full keyring that a delta needs.
-        let is_allowed = queries::has_feature(&view, Feature::Safeguards)?
-            && queries::counters(&view)?.bucket.0 > MAX_DELTA_BUCKETS as u64
-            && targets
-                .iter()
-                .all(|attached| recorded.backends.contains(&attached.id))
-            && self.has_own_keyring()?
-            && self.masters.in_use()?.len() == 1;
-        drop(view);
-        if !is_allowed {
+        if !are_deltas_on(&self.metadata.local())? {
             return Ok(None);
         }
+        let Some(recorded) = self.shared_revision(targets)? else {
+            return Ok(None);
+        };
         let incarnation = u64::from(self.masters.identity.incarnation.counter.0);
         let listing = join_all(targets.iter().map(|attached| keyring_object::names(attached)));
         let mut bases = Vec::new();
@@ -52,29 +42,64 @@ impl BucketKeys {
             full.retain(|name| name.incarnation == incarnation && name.since.is_none());
             // A second or an unrecorded full keyring may have failed verification.
             match full.as_slice() {
-                [base] if base.revision <= recorded.revision => bases.push(base.revision),
+                [base] if base.revision <= recorded => bases.push(base.revision),
                 _ => return Ok(None),
             }
         }
         Ok(bases.into_iter().min())
     }
+
+    /// Whether the keyrings on `targets` may stay beside a new full one: they hold nothing that must leave the backends,
+    /// and no delta needs a single base.
+    pub(super) fn may_keep_earlier(&self, targets: &[Arc<AttachedBackend>]) -> Result<bool, ContentsError> {
+        let Some(recorded) = self.shared_revision(targets)? else {
+            return Ok(false);
+        };
+        let view = self.metadata.local();
+        Ok(!are_deltas_on(&view)? && changed_buckets(&view, recorded)?.is_some())
+    }
+
+    /// The revision of the recorded keyring, if all `targets` hold it, this incarnation wrote it, and one master key
+    /// wraps all keys.
+    fn shared_revision(&self, targets: &[Arc<AttachedBackend>]) -> Result<Option<u64>, ContentsError> {
+        let Some(recorded) = queries::keyring(&self.metadata.local())? else {
+            return Ok(None);
+        };
+        let is_shared = targets
+            .iter()
+            .all(|attached| recorded.backends.contains(&attached.id))
+            && self.has_own_keyring()?
+            && self.masters.in_use()?.len() == 1;
+        Ok(is_shared.then_some(recorded.revision))
+    }
 }
 
-/// The buckets that changed after revision `since`. `None` if they are too many or unknown, or if the full keyring has
-/// deleted or rewrapped keys, which must leave the backends, or outdated named keys.
+fn are_deltas_on(view: &View) -> Result<bool, ContentsError> {
+    // Releases before level 7 would delete a full keyring that a delta needs.
+    Ok(queries::has_feature(view, Feature::Safeguards)?
+        && queries::counters(view)?.bucket.0 > MAX_DELTA_BUCKETS as u64)
+}
+
+/// The delta with the [`changed_buckets`].
 pub(super) fn read(
     view: &View,
     identity: &Identity,
     since: u64,
 ) -> Result<Option<KeyringContents>, ContentsError> {
+    changed_buckets(view, since)?
+        .map(|changed| contents::read_buckets(view, identity, changed))
+        .transpose()
+}
+
+/// The buckets that changed after revision `since`. `None` if they are too many or unknown, or if that keyring has
+/// deleted or rewrapped keys, which must leave the backends, or outdated named keys.
+fn changed_buckets(view: &View, since: u64) -> Result<Option<BTreeSet<BucketId>>, ContentsError> {
     let masters = queries::master_keys(view)?;
     if masters.iter().any(|master| master.replaced_index > since) || named_keys::revision(view)? > since {
         return Ok(None);
     }
-    view.buckets_upserted_after(since)
-        .filter(|changed| changed.len() <= MAX_DELTA_BUCKETS)
-        .map(|changed| contents::read_buckets(view, identity, changed))
-        .transpose()
+    let changed = view.buckets_upserted_after(since);
+    Ok(changed.filter(|changed| changed.len() <= MAX_DELTA_BUCKETS))
 }
 
 /// Combines a full keyring with a delta that extends it.

@@ -29,6 +29,15 @@ const STRAGGLER_WAIT: Duration = Duration::from_secs(3);
 const MAX_BASE_AGE: Duration = Duration::from_secs(600);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// When the keyrings that a write replaces are deleted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cleanup {
+    Now,
+    /// For the write of a pending key, which a client waits for. The leader's next write deletes them, which the key's
+    /// activation usually causes. Keyrings with a deleted or rewrapped key are still deleted at once.
+    AfterActivation,
+}
+
 impl BucketKeys {
     /// Writes the keyring where the one on the backends is not that of the present keys: after a bucket was
     /// deleted its wrapped key goes from there too. Also where backends have come or are going, and where a
@@ -86,7 +95,7 @@ impl BucketKeys {
         let written = if is_due || last_full_write.is_none_or(|at| at.age() >= MAX_BASE_AGE) {
             self.write_keyring().await?
         } else {
-            self.update_keyring().await?
+            self.update_keyring(Cleanup::Now).await?
         };
         let Some(contents) = written else {
             return Ok(());
@@ -144,7 +153,7 @@ impl BucketKeys {
             return Ok(());
         }
         // Refusals are logged, and tried again.
-        let Ok(verified) = write_copies(due, &contents, None, &master, spared).await else {
+        let Ok(verified) = write_copies(due, &contents, None, &master, Some(spared)).await else {
             return Ok(());
         };
         self.record_keyring(KeyringName::of(&contents, None), &verified, keyring.backends)
@@ -186,15 +195,18 @@ impl BucketKeys {
     }
 
     /// Like [`write_keyring`](Self::write_keyring), but writes only a delta if possible.
-    pub(super) async fn update_keyring(&self) -> Result<Option<KeyringContents>, KeysError> {
-        match Box::pin(self.write_delta()).await? {
+    pub(super) async fn update_keyring(
+        &self,
+        cleanup: Cleanup,
+    ) -> Result<Option<KeyringContents>, KeysError> {
+        match Box::pin(self.write_delta(cleanup)).await? {
             Some(contents) => Ok(Some(contents)),
-            None => self.write_keyring().await,
+            None => self.write_full(cleanup).await,
         }
     }
 
     /// `None` if a full keyring is needed.
-    async fn write_delta(&self) -> Result<Option<KeyringContents>, KeysError> {
+    async fn write_delta(&self, cleanup: Cleanup) -> Result<Option<KeyringContents>, KeysError> {
         let mut targets =
             holders::eligible(&self.metadata.local(), &self.backends).map_err(ContentsError::from)?;
         targets.retain(|attached| self.backends.is_usable(attached.id));
@@ -210,7 +222,9 @@ impl BucketKeys {
         };
         let (contents, master) = self.with_authority(contents)?;
         let spared = self.spared()?;
-        let Ok(verified) = write_copies(targets, &contents, Some(since), &master, &spared).await else {
+        // An earlier delta holds no key that this one lacks.
+        let cleanup = (cleanup == Cleanup::Now).then_some(&spared);
+        let Ok(verified) = write_copies(targets, &contents, Some(since), &master, cleanup).await else {
             return Ok(None);
         };
         self.record_keyring(KeyringName::of(&contents, Some(since)), &verified, Vec::new())
@@ -221,6 +235,10 @@ impl BucketKeys {
     /// Writes the keyring of the present revision to backends and records where it was verified. Says what
     /// it holds; nothing where no master key is known.
     pub(crate) async fn write_keyring(&self) -> Result<Option<KeyringContents>, KeysError> {
+        self.write_full(Cleanup::Now).await
+    }
+
+    async fn write_full(&self, cleanup: Cleanup) -> Result<Option<KeyringContents>, KeysError> {
         if self.masters.primary().is_none() {
             return Ok(None);
         }
@@ -231,11 +249,13 @@ impl BucketKeys {
             .into_iter()
             .partition(|attached| self.backends.is_usable(attached.id));
         let spared = self.spared()?;
-        let mut written = write_copies(usable, &contents, None, &master, &spared).await;
+        let keeps_earlier = cleanup == Cleanup::AfterActivation && self.may_keep_earlier(&usable)?;
+        let cleanup = (!keeps_earlier).then_some(&spared);
+        let mut written = write_copies(usable, &contents, None, &master, cleanup).await;
         // A write waits for this, so a backend that is down is tried only where no other has taken it.
         for attached in down {
             if written.is_err() {
-                written = write_copies(vec![attached], &contents, None, &master, &spared).await;
+                written = write_copies(vec![attached], &contents, None, &master, Some(&spared)).await;
             }
         }
         let verified = written?;
@@ -312,14 +332,14 @@ async fn write_copies(
     contents: &KeyringContents,
     since: Option<u64>,
     master: &MasterKey,
-    spared: &Spared,
+    cleanup: Option<&Spared>,
 ) -> Result<Vec<Arc<AttachedBackend>>, KeysError> {
     let mut writing = FuturesUnordered::new();
     let mut pending = targets.clone();
     for attached in targets {
         writing.push(async move {
             (
-                keyring_object::write(&attached, contents, since, master, spared).await,
+                keyring_object::write(&attached, contents, since, master, cleanup).await,
                 attached,
             )
         });

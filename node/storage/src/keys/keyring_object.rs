@@ -34,14 +34,14 @@ pub enum KeyringObjectError {
     Differs(String),
 }
 
-/// Writes the contents to a backend under their revision, reads them back, and removes earlier ones. What
-/// cannot be removed now is removed after a later write. `since` is set for a delta.
+/// Writes the contents to a backend under their revision, and reads them back. With `cleanup`, then removes the earlier
+/// keyrings that it does not spare. What is not removed now is removed after a later write. `since` is set for a delta.
 pub(super) async fn write(
     attached: &AttachedBackend,
     contents: &KeyringContents,
     since: Option<u64>,
     master: &MasterKey,
-    spared: &Spared,
+    cleanup: Option<&Spared>,
 ) -> Result<(), KeyringObjectError> {
     let encoded = Bytes::from(contents.encode(Authority::Master(master))?);
     let name = KeyringName::of(contents, since);
@@ -56,7 +56,9 @@ pub(super) async fn write(
     if StoredKeyring::parse(&read)?.claims() != contents {
         return Err(KeyringObjectError::Differs(attached.backend.name().to_string()));
     }
-    remove_earlier(attached, name, spared).await;
+    if let Some(spared) = cleanup {
+        remove_earlier(attached, name, spared).await;
+    }
     Ok(())
 }
 

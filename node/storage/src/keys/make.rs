@@ -19,6 +19,7 @@ use raft_types::{BucketId, Command, KeyVersion, Outcome, Rejection, SessionId};
 
 use super::contents::{self, ContentsError};
 use super::holders::Holders;
+use super::keep::Cleanup;
 use super::key_set::KeySet;
 use super::keyring_object::KeyringObjectError;
 use super::masters::{MasterKeys, MasterSources};
@@ -365,7 +366,7 @@ impl BucketKeys {
             Err(newest) => self.put(bucket, contents::next_version(newest)).await?,
         };
         self.prove(bucket, version).await?;
-        self.update_keyring().await?;
+        self.update_keyring(Cleanup::AfterActivation).await?;
         self.activate(bucket, version).await
     }
 

@@ -55,6 +55,16 @@ async fn new_key_writes_and_unwraps_only_what_changed() {
 }
 
 #[tokio::test]
+async fn new_key_leaves_the_earlier_delta_to_the_leader() {
+    let (world, buckets) = with_delta().await;
+    world.keys.rotate(buckets[0]).await.unwrap();
+    assert_eq!(stored(&world).len(), 3);
+    world.keys.keep_keyring().await.unwrap();
+    assert_eq!(stored(&world).len(), 2);
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn deleting_a_bucket_writes_a_full_keyring() {
     let (world, _) = with_delta().await;
     world.delete("k").await.unwrap();

@@ -143,6 +143,34 @@ async fn hung_keyring_write_does_not_block_the_first_put() {
 }
 
 #[tokio::test]
+async fn a_new_key_leaves_the_older_keyring_to_the_leader() {
+    let world = World::new().await;
+    let others = world.create_buckets("other", 1).await;
+    world.keys.rotate(others[0]).await.unwrap();
+    world.keys.keep_keyring().await.unwrap();
+
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    assert_eq!(keyrings(&world, 0).len(), 2);
+    world.keys.keep_keyring().await.unwrap();
+    assert_eq!(stored_keyring(&world).keys.len(), 2);
+    world.finish().await;
+}
+
+#[tokio::test]
+async fn a_new_key_removes_a_keyring_with_a_deleted_key_at_once() {
+    let world = World::new().await;
+    world.put("k", &bytes(1, 100)).await.unwrap();
+    world.keys.keep_keyring().await.unwrap();
+    world.delete("k").await.unwrap();
+    world.delete_bucket().await.unwrap();
+
+    world.create_bucket().await;
+    world.put("k", &bytes(2, 100)).await.unwrap();
+    assert_eq!(stored_keyring(&world).keys.len(), 1);
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn older_keyrings_that_cannot_be_removed_do_not_hold_up_a_new_key() {
     let world = World::new().await;
     world.put("k", &bytes(1, 100)).await.unwrap();

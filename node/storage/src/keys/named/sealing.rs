@@ -11,6 +11,7 @@ use raft_types::records::KeyState;
 use raft_types::{BucketId, Command, KeyVersion, Outcome, Rejection};
 
 use super::error::NamedKeyError;
+use crate::keys::keep::Cleanup;
 use crate::keys::rotation::MAX_BUCKET_KEYS;
 use crate::keys::{BucketKeys, KeysError, WrappedBucketKey, named_entries};
 
@@ -149,7 +150,7 @@ impl BucketKeys {
     }
 
     async fn activate_named(&self, bucket: BucketId, version: KeyVersion) -> Result<(), KeysError> {
-        self.update_keyring().await?;
+        self.update_keyring(Cleanup::AfterActivation).await?;
         let activate = ActivateKey {
             bucket,
             version,
