@@ -36,6 +36,10 @@ impl Tail {
 
     /// Reads the entries that were applied since, up to the size of a file.
     pub(super) async fn follow(mut self, metadata: &Metadata) -> Result<Self, Error> {
+        // An idle leader calls this at every tick, and the switch of threads would be most of its cost.
+        if self.segment.end() > metadata.applied_index() {
+            return Ok(self);
+        }
         let metadata = metadata.clone();
         raft_time::spawn_blocking(move || {
             let applied = metadata.applied_index();

@@ -56,7 +56,8 @@ impl Shipper {
     }
 
     fn active_among<'a>(&self, names: impl Iterator<Item = &'a str>) -> Result<Vec<BackendId>, Fault> {
-        let rows = queries::backends(&self.backup.metadata.local())?;
+        let view = self.backup.metadata.local();
+        let rows = view.backends()?;
         let find = |name| {
             rows.iter()
                 .find(|(_, row)| row.name.as_str() == name && row.state == BackendState::Active)
