@@ -288,6 +288,7 @@ impl Lifecycle for RunningNode {
             if agreed.is_ok() {
                 self.config.lock().cluster = settings.clone();
             }
+            self.metadata.note_reload();
             match agreed {
                 Ok(Agreed::Own) => Ok(()),
                 // No edit of a whole file removes this difference.

@@ -56,6 +56,8 @@ pub struct Metadata {
     /// Replaced by a new session when it is fenced externally.
     session: Arc<ArcSwap<AnySession>>,
     applied: watch::Receiver<u64>,
+    /// Counts the changes of this node's own configuration.
+    reloads: Arc<watch::Sender<u64>>,
     reads: Reads,
     quorum: Arc<Mutex<Quorum>>,
     expiry_clock: Arc<Mutex<expiry_clock::ExpiryClock>>,
@@ -112,6 +114,7 @@ impl Metadata {
             handle,
             session: Arc::new(ArcSwap::from_pointee(session)),
             applied,
+            reloads: Arc::new(watch::Sender::new(0)),
             reads,
             quorum: Arc::default(),
             expiry_clock: Arc::default(),
@@ -320,6 +323,16 @@ impl Metadata {
     /// Index of the last entry applied on this node.
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.handle.applied()
+    }
+
+    /// Wakes the tasks that wait in a [`StatePoll`](crate::jobs::StatePoll). Call it after this node's configuration has
+    /// changed.
+    pub fn note_reload(&self) {
+        self.reloads.send_modify(|count| *count += 1);
+    }
+
+    pub(crate) fn reloads(&self) -> watch::Receiver<u64> {
+        self.reloads.subscribe()
     }
 
     /// Tells whoever leads what this node says of itself.

@@ -15,7 +15,7 @@ use node_common::findings::Code;
 use node_common::{chain, names};
 use node_config::{BackupConfig, MetadataConfig};
 use node_server::lifecycle::AssembleError as Error;
-use node_storage::jobs::{BackgroundTask, BackupOutage, Backups, LocalNodeStatus, StepError, next_tick};
+use node_storage::jobs::{BackgroundTask, BackupOutage, Backups, LocalNodeStatus, StatePoll, StepError};
 use node_storage::replicas::Backends;
 use node_storage::replicas::markers::Conflict;
 use prost::Message;
@@ -111,14 +111,18 @@ struct ShipBackups {
     shipper: Arc<Shipper>,
     /// The time until the next step: at least [`TICK`].
     delay: Duration,
+    poll: StatePoll,
 }
 
 impl BackgroundTask for ShipBackups {
     const NAME: &'static str = JOB;
 
     async fn wait(&mut self) {
-        tokio::time::sleep(self.delay - TICK).await;
-        next_tick(TICK).await;
+        // Even a sleep of zero is rounded up to the next millisecond, which would be a wake-up of its own.
+        if self.delay > TICK {
+            tokio::time::sleep(self.delay - TICK).await;
+        }
+        self.poll.next(&self.shipper.backup.metadata, TICK).await;
     }
 
     async fn step(&mut self) -> Result<(), StepError> {
@@ -131,6 +135,10 @@ impl BackgroundTask for ShipBackups {
         let progress = self.shipper.progress.lock().await;
         // The step has reported a state that cannot be read.
         let _ = self.shipper.report(&progress);
+        // The leader also follows the time and the backends' health.
+        if outcome.is_ok() && !self.shipper.backup.metadata.leads() {
+            self.poll.set_idle();
+        }
         outcome
     }
 
@@ -148,6 +156,7 @@ impl Shipper {
         ShipBackups {
             shipper: self,
             delay: TICK,
+            poll: StatePoll::default(),
         }
     }
 

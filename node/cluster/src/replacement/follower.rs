@@ -9,7 +9,7 @@ use node_config::NodeConfig;
 use node_crypto::ClusterSecret;
 use node_identity::master_keys;
 use node_server::lifecycle::AssembleError as Error;
-use node_storage::jobs::{BackgroundTask, LocalNodeStatus, StepError, next_tick};
+use node_storage::jobs::{BackgroundTask, LocalNodeStatus, StatePoll, StepError};
 use node_storage::keys::BucketKeys;
 use node_storage::metadata::Metadata;
 use raft_machine::secrets;
@@ -51,17 +51,19 @@ struct FollowKeys {
     keys: Arc<BucketKeys>,
     /// The state that this node's keys are known to match.
     reached: Option<Wanted>,
+    poll: StatePoll,
 }
 
 impl BackgroundTask for FollowKeys {
     const NAME: &'static str = "key-files";
 
     async fn wait(&mut self) {
-        next_tick(TICK).await;
+        self.poll.next(&self.follower.metadata, TICK).await;
     }
 
     async fn step(&mut self) -> Result<(), StepError> {
         if self.reached.is_some() && self.follower.wanted().ok() == self.reached {
+            self.poll.set_idle();
             return Ok(());
         }
         self.reached = None;
@@ -109,6 +111,7 @@ impl Follower {
             config,
             keys,
             reached: (!is_fenced).then(Wanted::default),
+            poll: StatePoll::default(),
         }
     }
 

@@ -11,7 +11,7 @@ use node_common::chain;
 use node_common::findings::Code;
 use node_config::{ClusterSettings, Problems, SettingChange};
 use node_storage::jobs::{
-    BackgroundTask, LocalNodeStatus, SettingsStatus, SharedSettingsStatus, StepError, next_tick,
+    BackgroundTask, LocalNodeStatus, SettingsStatus, SharedSettingsStatus, StatePoll, StepError,
 };
 use node_storage::node_report::Drift;
 use node_storage::objects::Access;
@@ -284,6 +284,7 @@ pub struct KeepAdopted {
     adopted: Arc<Adopted>,
     status: Arc<LocalNodeStatus>,
     last_failure: Option<String>,
+    poll: StatePoll,
 }
 
 impl KeepAdopted {
@@ -293,6 +294,7 @@ impl KeepAdopted {
             adopted,
             status,
             last_failure: None,
+            poll: StatePoll::default(),
         }
     }
 }
@@ -302,7 +304,7 @@ impl BackgroundTask for KeepAdopted {
     const STARTS_AT_ONCE: bool = true;
 
     async fn wait(&mut self) {
-        next_tick(INTERVAL).await;
+        self.poll.next(&self.adopted.agreement.metadata, INTERVAL).await;
     }
 
     /// A failure has its own log line and status code, so the runner does not count it as a failed job.
@@ -318,6 +320,9 @@ impl BackgroundTask for KeepAdopted {
             .as_ref()
             .map(|why| format!("it cannot apply the cluster settings: {why}"));
         self.status.set_problem(Code::SettingsNotApplied, problem);
+        if failure.is_none() {
+            self.poll.set_idle();
+        }
         self.last_failure = failure;
         Ok(())
     }

@@ -9,7 +9,7 @@ use node_common::findings::Code;
 use node_config::{ClusterSettings, Config, FileEdit, FileSource, SavedCluster};
 use node_server::lifecycle::AssembleError;
 use node_server::pki::{Existing, write_file};
-use node_storage::jobs::{BackgroundTask, LocalNodeStatus, StepError, next_tick};
+use node_storage::jobs::{BackgroundTask, LocalNodeStatus, StatePoll, StepError};
 use parking_lot::Mutex;
 use raft_machine::{pair, queries};
 use raft_types::keys::Table;
@@ -208,6 +208,7 @@ pub fn keep_saved(agreement: Arc<Agreement>, config: LoadedConfig) -> impl Backg
         agreement,
         config,
         saved: None,
+        poll: StatePoll::default(),
     }
 }
 
@@ -216,6 +217,7 @@ struct KeepSaved {
     config: LoadedConfig,
     /// `None` until a save succeeds, and after one fails.
     saved: Option<SavedFrom>,
+    poll: StatePoll,
 }
 
 struct SavedFrom {
@@ -228,7 +230,7 @@ impl BackgroundTask for KeepSaved {
     const STARTS_AT_ONCE: bool = true;
 
     async fn wait(&mut self) {
-        next_tick(SAVE_INTERVAL).await;
+        self.poll.next(&self.agreement.metadata, SAVE_INTERVAL).await;
     }
 
     async fn step(&mut self) -> Result<(), StepError> {
@@ -239,6 +241,7 @@ impl BackgroundTask for KeepSaved {
             && saved.revisions == revisions
             && Arc::ptr_eq(&saved.own.file, &file)
         {
+            self.poll.set_idle();
             return Ok(());
         }
         self.saved = None;

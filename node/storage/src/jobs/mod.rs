@@ -46,6 +46,7 @@ pub use scheduling::recovery_hold::{
 };
 pub use scheduling::runner::{BackgroundTask, BackgroundTasks, StepError};
 pub use scheduling::schedule::{Schedule, SteppedJob};
+pub use scheduling::state_poll::StatePoll;
 #[cfg(any(test, feature = "testing"))]
 pub use scheduling::steps::Steps;
 pub use transfer::{LOST_ORIGINAL, is_lost_original};
@@ -318,7 +319,7 @@ impl Jobs {
         jobs.tasks.spawn(worker);
 
         // Requests depend on these, so they run under every schedule.
-        jobs.spawn(backends::activate::ActivateBackends);
+        jobs.spawn(backends::activate::ActivateBackends::default());
         jobs.spawn(backends::compare_disks::CompareDisks::default());
         jobs.spawn(integrity::recheck_disks::RecheckDisks::default());
         jobs.spawn(garbage::discard::Discard {

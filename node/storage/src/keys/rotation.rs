@@ -93,6 +93,7 @@ impl BucketKeys {
                 self.masters.check(&sources)?;
             }
             self.masters.sources.store(Arc::new(sources));
+            self.metadata.note_reload();
             self.read_anew()?;
         }
         Ok(())

@@ -6,7 +6,7 @@ use std::time::Duration;
 use node_cluster::backup::position::{JOB, Position};
 use node_cluster::replacement::{exposed_in, marks};
 use node_common::findings::Code;
-use node_storage::jobs::{BackgroundTask, JobId, LocalNodeStatus, StepError, next_tick};
+use node_storage::jobs::{BackgroundTask, JobId, LocalNodeStatus, StatePoll, StepError, next_tick};
 use node_storage::keys::Rotation;
 use node_storage::node_report::LIVE_WITHIN;
 use raft_machine::{queries, secrets};
@@ -33,6 +33,7 @@ impl Administrator {
         ReplaceKeys {
             administrator: self,
             marked_at: 0,
+            poll: StatePoll::default(),
         }
     }
 }
@@ -40,17 +41,25 @@ impl Administrator {
 struct ReplaceKeys {
     administrator: Administrator,
     marked_at: u64,
+    poll: StatePoll,
 }
 
 impl BackgroundTask for ReplaceKeys {
     const NAME: &'static str = "key-replacement";
 
     async fn wait(&mut self) {
-        next_tick(INTERVAL).await;
+        match self.administrator.service() {
+            Ok(service) => self.poll.next(&service.metadata, INTERVAL).await,
+            Err(_) => next_tick(INTERVAL).await,
+        }
     }
 
     async fn step(&mut self) -> Result<(), StepError> {
         let service = self.administrator.service()?;
+        if !service.has_keys_to_replace()? {
+            self.poll.set_idle();
+            return Ok(());
+        }
         Ok(Box::pin(service.advance_keys(&mut self.marked_at)).await?)
     }
 
@@ -61,12 +70,13 @@ impl BackgroundTask for ReplaceKeys {
 }
 
 impl AdminService {
+    fn has_keys_to_replace(&self) -> Result<bool, Error> {
+        let row = secrets::replacement(&self.metadata.local())?;
+        Ok(row.is_some_and(|row| row.phase < Phase::Done) || self.keys.awaits_marks().map_err(failed)?)
+    }
+
     /// `marked_at` is the start of the last phase in which this node marked its secrets.
     async fn advance_keys(&self, marked_at: &mut u64) -> Result<(), Error> {
-        let row = secrets::replacement(&self.metadata.local())?;
-        if row.is_none_or(|row| row.phase >= Phase::Done) && !self.keys.awaits_marks().map_err(failed)? {
-            return Ok(());
-        }
         let is_rebuilding = queries::rebuild_pending(&self.metadata.local())?;
         match self.last_replacement().await? {
             Some(row) if row.is_fenced() && *marked_at != row.phase_index => {

@@ -7,36 +7,44 @@ use raft_types::commands::ActivateBackend;
 use raft_types::records::BackendState;
 use raft_types::{BackendId, Command, Outcome, Rejection, SessionId};
 
-use crate::jobs::next_tick;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
-use crate::jobs::{AfterRecovery, JobError, Shared};
+use crate::jobs::{AfterRecovery, JobError, Shared, StatePoll};
 
 /// How often the leader looks for a backend that waits.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-pub(crate) struct ActivateBackends;
+#[derive(Default)]
+pub(crate) struct ActivateBackends {
+    poll: StatePoll,
+}
 
 impl Job for ActivateBackends {
     const SCOPE: Scope = Scope::Leader("activate");
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
-    async fn wait(&mut self, _: &Shared) {
-        next_tick(INTERVAL).await;
+    async fn wait(&mut self, shared: &Shared) {
+        self.poll.next(&shared.metadata, INTERVAL).await;
     }
 
     async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
-        turn.shared.activate_identified().await
+        if !turn.shared.activate_identified().await? {
+            self.poll.set_idle();
+        }
+        Ok(())
+    }
+
+    async fn stand_by(&mut self, _: &mut JobContext) -> Result<(), JobError> {
+        self.poll.set_idle();
+        Ok(())
     }
 }
 
 impl Shared {
-    /// Activates every backend that all open sessions have identified.
-    pub(crate) async fn activate_identified(&self) -> Result<(), JobError> {
-        let rows = queries::backends(&self.metadata.local())?;
-        let waiting = rows
-            .into_iter()
-            .filter(|(_, row)| row.state == BackendState::Attaching);
-        for (backend, _) in waiting {
+    /// Activates every backend that all open sessions have identified. Returns whether any backend was waiting.
+    async fn activate_identified(&self) -> Result<bool, JobError> {
+        let mut waiting = queries::backends(&self.metadata.local())?;
+        waiting.retain(|(_, row)| row.state == BackendState::Attaching);
+        for &(backend, _) in &waiting {
             let readers = self.readers_of(backend);
             // A node may lack the secret or the mount for days: that must not fill the log with rejections.
             let sessions = queries::sessions(&self.metadata.local())?;
@@ -58,7 +66,7 @@ impl Shared {
                 }
             }
         }
-        Ok(())
+        Ok(!waiting.is_empty())
     }
 
     /// Sessions that have said they read its identity, this node's own included.

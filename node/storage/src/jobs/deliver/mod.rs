@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 
 use self::worker::Worker;
 use super::scheduling::runner::{Job, JobContext, Scope};
-use super::{AfterRecovery, JobError, JobId, Shared, next_tick, now};
+use super::{AfterRecovery, JobError, JobId, Shared, StatePoll, now};
 use crate::objects::{DeliveryStatus, Gateway};
 
 const POLL: Duration = Duration::from_millis(250);
@@ -31,6 +31,7 @@ pub(super) struct Deliver {
     /// `None` while this node does not lead.
     watch: Option<RowWatch>,
     buckets: BTreeMap<BucketId, Vec<Delivery>>,
+    poll: StatePoll,
 }
 
 struct Delivery {
@@ -55,7 +56,8 @@ impl Job for Deliver {
     const TRACES_STEPS: bool = false;
 
     async fn wait(&mut self, shared: &Shared) {
-        next_tick(POLL.min(shared.times.repair_tick)).await;
+        let interval = POLL.min(shared.times.repair_tick);
+        self.poll.next(&shared.metadata, interval).await;
     }
 
     async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
@@ -71,6 +73,9 @@ impl Job for Deliver {
             }
         }
         self.report(shared);
+        if self.buckets.is_empty() {
+            self.poll.set_idle();
+        }
         Ok(())
     }
 
@@ -85,6 +90,7 @@ impl Job for Deliver {
             *self = Self::default();
             self.report(shared);
         }
+        self.poll.set_idle();
         Ok(())
     }
 }

@@ -11,7 +11,7 @@ use raft_time::Age as _;
 use raft_types::named_key::{KeyName, NamedKeyState};
 
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
-use crate::jobs::{AfterRecovery, JobError, Shared, next_tick};
+use crate::jobs::{AfterRecovery, JobError, Shared, StatePoll};
 use crate::keys::named::NamedKeyError;
 
 pub const KEY_DESTRUCTION: &str = "destroy-keys";
@@ -27,19 +27,24 @@ const RESCAN_AFTER: Duration = Duration::from_hours(1);
 pub(crate) struct RenewShares {
     revision: u64,
     renewed: Option<Instant>,
+    poll: StatePoll,
 }
 
 impl Job for RenewShares {
     const SCOPE: Scope = Scope::EveryNode("named-keys");
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
-    async fn wait(&mut self, _: &Shared) {
-        next_tick(POLL).await;
+    async fn wait(&mut self, shared: &Shared) {
+        self.poll.next(&shared.metadata, POLL).await;
     }
 
     async fn step(&mut self, JobContext { shared, stopped, .. }: &mut JobContext) -> Result<(), JobError> {
         let revision = named_keys::revision(&shared.metadata.local())?;
         if revision == self.revision && self.renewed.is_none_or(|at| at.age() < RETRY_AFTER) {
+            if self.renewed.is_none() {
+                // There has never been a named key.
+                self.poll.set_idle();
+            }
             return Ok(());
         }
         self.revision = revision;

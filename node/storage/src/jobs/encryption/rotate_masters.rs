@@ -8,7 +8,7 @@ use raft_machine::queries;
 use raft_time::Age as _;
 
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
-use crate::jobs::{AfterRecovery, JobError, Shared};
+use crate::jobs::{AfterRecovery, JobError, Shared, StatePoll};
 use crate::keys::Rotation;
 use crate::node_report::{About, LIVE_WITHIN, NodeReport};
 
@@ -20,17 +20,18 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 pub(crate) struct FollowMasters {
     maintained: Option<Instant>,
     has_failed: bool,
+    poll: StatePoll,
 }
 
 impl Job for FollowMasters {
     const SCOPE: Scope = Scope::EveryNode("master-keys");
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
-    async fn wait(&mut self, _: &Shared) {
+    async fn wait(&mut self, shared: &Shared) {
         if self.has_failed {
             tokio::time::sleep(RETRY_AFTER).await;
         }
-        crate::jobs::next_tick(INTERVAL).await;
+        self.poll.next(&shared.metadata, INTERVAL).await;
     }
 
     async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
@@ -42,6 +43,9 @@ impl Job for FollowMasters {
             result = masters.maintain_service().await;
         }
         self.has_failed = result.is_err();
+        if result.is_ok() && masters.service_interval().is_none() {
+            self.poll.set_idle();
+        }
         let problem = result
             .as_ref()
             .err()
@@ -59,17 +63,18 @@ pub(crate) struct RotateMasters {
     leads_since: Option<Instant>,
     is_rotating: bool,
     has_failed: bool,
+    poll: StatePoll,
 }
 
 impl Job for RotateMasters {
     const SCOPE: Scope = Scope::Leader("master-rotation");
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
-    async fn wait(&mut self, _: &Shared) {
+    async fn wait(&mut self, shared: &Shared) {
         if self.has_failed {
             tokio::time::sleep(RETRY_AFTER).await;
         }
-        crate::jobs::next_tick(INTERVAL).await;
+        self.poll.next(&shared.metadata, INTERVAL).await;
     }
 
     async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {
@@ -123,7 +128,11 @@ impl Job for RotateMasters {
 
     async fn stand_by(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
         turn.shared.local_status.set_problem(Code::RotationWaiting, None);
-        *self = Self::default();
+        *self = Self {
+            poll: std::mem::take(&mut self.poll),
+            ..Self::default()
+        };
+        self.poll.set_idle();
         Ok(())
     }
 }

@@ -14,9 +14,8 @@ use raft_types::commands::ActivateKey;
 use raft_types::keys::Table;
 use raft_types::{Command, Outcome, SessionId};
 
-use crate::jobs::next_tick;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
-use crate::jobs::{AfterRecovery, JobError, Shared};
+use crate::jobs::{AfterRecovery, JobError, Shared, StatePoll};
 use crate::node_report::NodeReport;
 
 /// How often the leader looks for a key that waits: an upload waits with it.
@@ -28,14 +27,15 @@ const SILENT_AFTER: Duration = Duration::from_millis(2500);
 pub(crate) struct SkipUnreachable {
     /// Nodes report to the current leader only, so a new leader must wait before it takes any for unreachable.
     leads_since: Option<Instant>,
+    poll: StatePoll,
 }
 
 impl Job for SkipUnreachable {
     const SCOPE: Scope = Scope::Leader("excuse");
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
-    async fn wait(&mut self, _: &Shared) {
-        next_tick(INTERVAL).await;
+    async fn wait(&mut self, shared: &Shared) {
+        self.poll.next(&shared.metadata, INTERVAL).await;
     }
 
     async fn step(&mut self, turn: &mut JobContext) -> Result<(), JobError> {
@@ -43,11 +43,15 @@ impl Job for SkipUnreachable {
             return Ok(());
         }
         let heard = turn.shared.metadata.reported_within(SILENT_AFTER);
-        turn.shared.activate_without_silent(&heard).await
+        if !turn.shared.activate_without_silent(&heard).await? {
+            self.poll.set_idle();
+        }
+        Ok(())
     }
 
     async fn stand_by(&mut self, _: &mut JobContext) -> Result<(), JobError> {
         self.leads_since = None;
+        self.poll.set_idle();
         Ok(())
     }
 }
@@ -61,11 +65,12 @@ impl Shared {
         locked.map(|report| report.session).collect()
     }
 
-    /// Activates every key that only skipped sessions have not proved. Those in `heard` are reachable.
-    pub(crate) async fn activate_without_silent(&self, heard: &BTreeSet<SessionId>) -> Result<(), JobError> {
+    /// Activates every key that only skipped sessions have not proved. Those in `heard` are reachable. Returns whether
+    /// any key was waiting.
+    async fn activate_without_silent(&self, heard: &BTreeSet<SessionId>) -> Result<bool, JobError> {
         let view = self.metadata.local();
         if queries::revision(&view, Table::Keys)? == 0 {
-            return Ok(());
+            return Ok(false);
         }
         let open: Vec<_> = queries::sessions(&view)?
             .into_iter()
@@ -74,7 +79,7 @@ impl Shared {
             .collect();
         let pending = self.keys.masters.pending_keys()?;
         if pending.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
         let locked = self.sessions_without_master();
         for (place, row) in pending {
@@ -107,6 +112,6 @@ impl Shared {
                 }
             }
         }
-        Ok(())
+        Ok(true)
     }
 }

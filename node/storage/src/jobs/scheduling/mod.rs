@@ -8,6 +8,7 @@ pub(super) mod recovery_hold;
 pub(super) mod retry_limits;
 pub(super) mod runner;
 pub(super) mod schedule;
+pub(super) mod state_poll;
 #[cfg(any(test, feature = "testing"))]
 pub(super) mod steps;
 pub(super) mod stuck;
