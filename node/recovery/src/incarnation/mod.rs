@@ -11,6 +11,7 @@ use std::io::{BufReader, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use futures_util::future::join_all;
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::attachment::open::incarnation_on;
 use node_cluster::backup::SealedReader;
@@ -341,9 +342,14 @@ pub(crate) async fn newest_incarnation(
     cluster: ClusterId,
 ) -> Result<Option<(BackendName, Incarnation)>, NewLifeError> {
     let access = BackendAccess::new(config).map_err(|error| NewLifeError::Peers(error.into()))?;
+    let backends = &config.cluster.backends;
+    let reads = backends
+        .iter()
+        .map(|settings| incarnation_on(settings, &access, cluster));
+    let found = join_all(reads).await;
     let mut newest: Option<(BackendName, Incarnation)> = None;
-    for settings in &config.cluster.backends {
-        if let Some(incarnation) = incarnation_on(settings, &access, cluster).await
+    for (settings, incarnation) in backends.iter().zip(found) {
+        if let Some(incarnation) = incarnation
             && newest
                 .as_ref()
                 .is_none_or(|(_, known)| known.counter < incarnation.counter)

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::join_all;
 use node_crypto::footer::Order;
 use node_storage::replicas::markers;
 use raft_types::{IncarnationCounter, MillisUtc, VersionId};
@@ -30,8 +31,12 @@ impl Forks {
 
     /// Adds those whose conflict shows in a marker, which outlasts the loss of all metadata.
     pub(crate) async fn add_marked(&mut self, sources: &[Source]) {
-        for source in sources {
-            if markers::is_blocked(&*source.backend, &source.prefix, &source.identity).await {
+        let reads = sources
+            .iter()
+            .map(|source| markers::is_blocked(&*source.backend, &source.prefix, &source.identity));
+        let blocked = join_all(reads).await;
+        for (source, is_blocked) in sources.iter().zip(blocked) {
+            if is_blocked {
                 self.add(source.identity.incarnation.counter);
             }
         }

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use futures_util::future::join_all;
 use node_backend::BackendKey;
 use node_crypto::keys::{KeyringContents, KeyringError, MAX_KEYRING_LEN, StoredKeyring};
 use node_storage::keys::{KeyringName, apply_keyring_delta, keyring_folder};
@@ -84,26 +85,10 @@ async fn candidates(
     sources: &[Source],
     of_incarnation: Option<u32>,
 ) -> Result<Vec<KeyringReplica<'_>>, RebuildError> {
-    let is_wanted =
-        move |incarnation: u64| of_incarnation.is_none_or(|wanted| u64::from(wanted) == incarnation);
+    let listings = join_all(sources.iter().map(|source| list_keyrings(source, of_incarnation))).await;
     let mut copies = Vec::new();
-    for source in sources {
-        let folder = keyring_folder(&source.prefix)?;
-        let mut pages = source.list(folder.clone());
-        while let Some(page) = pages.next().await? {
-            for entry in page {
-                if let Some(name) = KeyringName::parse(&folder, &entry.key)
-                    && is_wanted(name.incarnation)
-                {
-                    copies.push(KeyringReplica {
-                        source,
-                        name,
-                        key: BackendKey::parse(&entry.key)?,
-                        size: entry.size,
-                    });
-                }
-            }
-        }
+    for listed in listings {
+        copies.extend(listed?);
     }
     let age = |name: KeyringName| (name.incarnation, name.revision);
     copies.sort_by_key(|replica| (Reverse(age(replica.name)), replica.name.since));
@@ -116,6 +101,30 @@ async fn candidates(
         copies.retain(|replica| age(replica.name) >= oldest);
     }
     Ok(copies)
+}
+
+async fn list_keyrings(
+    source: &Source,
+    of_incarnation: Option<u32>,
+) -> Result<Vec<KeyringReplica<'_>>, RebuildError> {
+    let folder = keyring_folder(&source.prefix)?;
+    let mut pages = source.list(folder.clone());
+    let mut replicas = Vec::new();
+    while let Some(page) = pages.next().await? {
+        for entry in page {
+            if let Some(name) = KeyringName::parse(&folder, &entry.key)
+                && of_incarnation.is_none_or(|wanted| u64::from(wanted) == name.incarnation)
+            {
+                replicas.push(KeyringReplica {
+                    source,
+                    name,
+                    key: BackendKey::parse(&entry.key)?,
+                    size: entry.size,
+                });
+            }
+        }
+    }
+    Ok(replicas)
 }
 
 async fn read_keyring(

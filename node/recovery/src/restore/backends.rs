@@ -1,5 +1,6 @@
 //! Follows the backends that were added, replaced and removed since the backup.
 
+use futures_util::future::join_all;
 use node_cluster::attachment::access::BackendAccess;
 use node_cluster::settings::agreement;
 use node_common::chain;
@@ -47,9 +48,10 @@ pub(super) async fn enter(
     let access = BackendAccess::new(config).map_err(|error| NewLifeError::Peers(error.into()))?;
     access.learn(&file.about.members);
 
+    let opened = join_all(all.iter().map(|settings| Source::open(config, settings, &access))).await;
     let mut sources = Vec::new();
-    for settings in &all {
-        let why = match Source::open(config, settings, &access).await {
+    for (settings, source) in all.iter().zip(opened) {
+        let why = match source {
             Ok(source) if source.identity.cluster != file.about.cluster => {
                 "it belongs to another cluster".to_owned()
             }

@@ -1,5 +1,7 @@
 //! Finds each blob's replicas by its id and length in the listings of the backends.
 
+use futures_util::future::join_all;
+use node_backend::Entry;
 use node_storage::rows;
 use raft_machine::apply::RecoveryStep;
 use raft_machine::queries;
@@ -13,6 +15,7 @@ use super::shards::{has_shard_length, identify};
 use crate::rebuild::backup::{AttemptInBackup, Backup, later_shards, listed_replica};
 use crate::rebuild::catalog::Catalog;
 use crate::rebuild::draft::Draft;
+use crate::rebuild::source::Pages;
 use crate::rebuild::{RebuildError, Source, shards};
 
 #[derive(Default)]
@@ -23,6 +26,15 @@ pub(super) struct Listing {
     pub(super) later: u64,
 }
 
+/// A backend whose listing has not ended.
+struct Cursor<'a> {
+    source: &'a Source,
+    pages: Pages<'a>,
+    /// Its share of [`Listing::later`] so far.
+    later: u64,
+}
+
+/// Lists the backends side by side. Each round requests the next page of all that have one.
 pub(super) async fn list(
     sources: &[Source],
     backup: &Backup,
@@ -32,64 +44,80 @@ pub(super) async fn list(
     report: &Report<'_>,
 ) -> Result<Listing, RebuildError> {
     let mut listing = Listing::default();
-    for source in sources {
-        match list_backend(source, backup, catalog, left_out, draft, report).await {
-            Ok(later) => {
-                listing.backends.push(source.identity.backend);
-                listing.later += later;
+    let mut cursors = Vec::from_iter(sources.iter().map(|source| Cursor {
+        source,
+        pages: source.list(source.prefix.home()),
+        later: 0,
+    }));
+    while !cursors.is_empty() {
+        let pages = join_all(cursors.iter_mut().map(|cursor| cursor.pages.next())).await;
+        for (mut cursor, page) in std::mem::take(&mut cursors).into_iter().zip(pages) {
+            let added = match page {
+                Ok(Some(page)) => {
+                    add_page(cursor.source, &page, backup, catalog, left_out, draft, report).await
+                }
+                Ok(None) => {
+                    listing.backends.push(cursor.source.identity.backend);
+                    listing.later += cursor.later;
+                    continue;
+                }
+                Err(error) => Err(error),
+            };
+            match added {
+                Ok(later) => {
+                    cursor.later += later;
+                    cursors.push(cursor);
+                }
+                Err(RebuildError::Backend { backend, why }) => {
+                    (report.warn)(format!("replicas on backend {backend} do not count: {why}"));
+                }
+                Err(error) => return Err(error),
             }
-            Err(RebuildError::Backend { backend, why }) => {
-                (report.warn)(format!("replicas on backend {backend} do not count: {why}"));
-            }
-            Err(error) => return Err(error),
         }
     }
     Ok(listing)
 }
 
-async fn list_backend(
+/// Adds the replicas of one page to the catalog. Returns how many are of writes that came after the backup.
+async fn add_page(
     source: &Source,
+    page: &[Entry],
     backup: &Backup,
     catalog: &Catalog,
     left_out: Option<&LeftOutWrites>,
     draft: &mut Draft,
     report: &Report<'_>,
 ) -> Result<u64, RebuildError> {
-    let mut later = 0;
-    let mut pages = source.list(source.prefix.home());
-    while let Some(page) = pages.next().await? {
-        let mut unidentified = Vec::new();
-        let mut unknown = Vec::new();
-        for listed in page.iter().filter_map(|entry| source.attempt(entry)) {
-            let record = queries::blob(&backup.view, listed.key.blob)?;
-            let Some(content) = record.as_ref().and_then(|record| record.content.as_ref()) else {
-                if backup.standing(&listed)? == AttemptInBackup::Unknown {
-                    unknown.push(listed);
-                }
-                continue;
-            };
-            let known = record
-                .as_ref()
-                .and_then(|record| record.replica(&listed.address()));
-            let expected = known.map_or(content.stored, |replica| replica.stored(content));
-            let may_be_new_shard = known.is_none() && has_shard_length(&listed, content);
-            let is_plausible = may_be_new_shard || listed.size == expected;
-            if !is_plausible || !draft.adopt_incarnation(listed.key.incarnation)? {
-                continue;
+    let mut unidentified = Vec::new();
+    let mut unknown = Vec::new();
+    for listed in page.iter().filter_map(|entry| source.attempt(entry)) {
+        let record = queries::blob(&backup.view, listed.key.blob)?;
+        let Some(content) = record.as_ref().and_then(|record| record.content.as_ref()) else {
+            if backup.standing(&listed)? == AttemptInBackup::Unknown {
+                unknown.push(listed);
             }
-            if may_be_new_shard {
-                unidentified.push((listed, content.clone()));
-            } else {
-                catalog.add_listed(&listed)?;
-            }
+            continue;
+        };
+        let known = record
+            .as_ref()
+            .and_then(|record| record.replica(&listed.address()));
+        let expected = known.map_or(content.stored, |replica| replica.stored(content));
+        let may_be_new_shard = known.is_none() && has_shard_length(&listed, content);
+        let is_plausible = may_be_new_shard || listed.size == expected;
+        if !is_plausible || !draft.adopt_incarnation(listed.key.incarnation)? {
+            continue;
         }
-        identify(source, &unidentified, catalog, report).await?;
-        later += unknown.len() as u64;
-        if let Some(left_out) = left_out {
-            left_out.add(source, &unknown, backup, catalog).await?;
+        if may_be_new_shard {
+            unidentified.push((listed, content.clone()));
+        } else {
+            catalog.add_listed(&listed)?;
         }
     }
-    Ok(later)
+    identify(source, &unidentified, catalog, report).await?;
+    if let Some(left_out) = left_out {
+        left_out.add(source, &unknown, backup, catalog).await?;
+    }
+    Ok(unknown.len() as u64)
 }
 
 /// Makes the rows match the listings. Returns how many replicas and shards it has added.

@@ -2,8 +2,10 @@
 
 use std::cell::RefCell;
 use std::sync::Arc;
+use std::time::Duration;
 
-use node_backend::KeyPrefix;
+use node_backend::fault::{Fault, Faulty, Script, When};
+use node_backend::{ErrorKind, KeyPrefix, Operation};
 use node_storage::testing::{World, bytes, open_store};
 use raft::Beginning;
 use raft_machine::invariants::violations;
@@ -62,6 +64,62 @@ async fn adopts_later_shards_of_the_same_blob() {
     assert!(record.has_copy());
     assert_eq!(warnings.take().len(), 1);
     assert_eq!(violations(&draft.view()).unwrap(), []);
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn backends_are_listed_together_and_fail_separately() {
+    let world = World::with(options()).await;
+    let mut copy = world.handle().copy_state().await.unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let beginning = Beginning {
+        address: String::new(),
+        above: world.identity.incarnation.counter,
+    };
+    let (staging, before) = open_store(&folder).stage_restore(&mut copy, &beginning).unwrap();
+    drop(copy);
+    let catalog = Catalog::open(staging.scratch().unwrap()).unwrap();
+    let backup = Backup::new(before).unwrap();
+    let mut draft = Draft::new(staging);
+
+    let stalling = Script::seeded(1);
+    let refusing = Script::seeded(1);
+    let mut sources = Vec::new();
+    for (backend, script) in world.backends.iter().zip([&stalling, &refusing, &stalling]) {
+        let faulty = Arc::new(Faulty::new(backend.memory.clone(), script.clone()));
+        sources.push(
+            Source::identify(faulty, "memory", KeyPrefix::root())
+                .await
+                .unwrap(),
+        );
+    }
+    let stall = stalling.on(Operation::List, When::First(2), Fault::Stall);
+    refusing.on(
+        Operation::List,
+        When::Always,
+        Fault::FailBefore(|| ErrorKind::Denied),
+    );
+    let warnings = RefCell::new(Vec::new());
+    let report = Report {
+        warn: &|line| warnings.borrow_mut().push(line),
+        lost: &|_| {},
+        left_out: &|_| {},
+    };
+    let list = Box::pin(replicas::list(
+        &sources, &backup, &catalog, None, &mut draft, &report,
+    ));
+    let release = async {
+        let both_sent = tokio::time::timeout(Duration::from_secs(30), stalling.until_fired(stall, 2));
+        both_sent.await.unwrap();
+        stalling.release().await;
+    };
+    let (listing, ()) = tokio::join!(list, release);
+
+    assert_eq!(
+        listing.unwrap().backends,
+        [world.backends[0].id, world.backends[2].id]
+    );
+    assert_eq!(warnings.take().len(), 1);
     world.shutdown().await;
 }
 
