@@ -6,10 +6,12 @@ use std::io::{BufReader, Read, Seek, Write};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
+use futures_util::future::join_all;
 use node_backend::identity::{Found, read_identity};
-use node_backend::{BodyMemory, Listing};
+use node_backend::{Backend, BodyMemory, KeyPrefix, Listing};
 use node_common::chain;
-use node_config::Config;
+use node_config::{BackendSettings, Config};
 use node_crypto::ClusterSecret;
 use node_server::lifecycle::AssembleError as Error;
 use prost::Message;
@@ -34,6 +36,36 @@ pub(super) struct Stored {
     heads: Vec<(BackendName, Head)>,
 }
 
+/// A backend whose identity and head have been read.
+struct OpenedBackend {
+    backend: Arc<dyn Backend>,
+    incarnation: u32,
+    folder: KeyPrefix,
+    head: Option<Head>,
+}
+
+impl OpenedBackend {
+    async fn open(
+        config: &Config,
+        settings: &BackendSettings,
+        access: &BackendAccess,
+    ) -> Result<Self, Error> {
+        let memory = BodyMemory::unbounded();
+        let backend = open(settings, config.cluster.backend_timeout, &memory, access, None).await?;
+        let Found::Identity(identity) = read_identity(&*backend, &settings.prefix()).await? else {
+            return Err("it has no identity".into());
+        };
+        let folder = archive::folder(&settings.prefix(), identity.cluster)?;
+        let head = Head::read(&*backend, &folder).await;
+        Ok(Self {
+            backend,
+            incarnation: identity.incarnation.counter.0,
+            folder,
+            head,
+        })
+    }
+}
+
 /// Where a replay has stopped.
 #[derive(PartialEq, Eq)]
 pub(super) enum Reached {
@@ -45,45 +77,37 @@ pub(super) enum Reached {
 impl Stored {
     pub(super) async fn list(config: &Config, access: &BackendAccess) -> Self {
         let mut stored = Self::default();
-        let mut opened = Vec::new();
         // All heads are read before any listing, because a running cluster adds files meanwhile.
-        for settings in &config.cluster.backends {
-            let opening = async {
-                let backend = open(
-                    settings,
-                    config.cluster.backend_timeout,
-                    &BodyMemory::unbounded(),
-                    access,
-                    None,
-                )
-                .await?;
-                let Found::Identity(identity) = read_identity(&*backend, &settings.prefix()).await? else {
-                    return Err("it has no identity".into());
-                };
-                stored.newest_incarnation = stored.newest_incarnation.max(identity.incarnation.counter.0);
-                let folder = archive::folder(&settings.prefix(), identity.cluster)?;
-                let head = Head::read(&*backend, &folder).await;
-                stored
-                    .heads
-                    .extend(head.map(|head| (settings.name.clone(), head)));
-                opened.push((&settings.name, backend, folder));
-                Ok::<_, Error>(())
-            };
-            if let Err(error) = opening.await {
-                stored.unread.push((settings.name.clone(), chain(&*error)));
+        let backends = &config.cluster.backends;
+        let openings = backends
+            .iter()
+            .map(|settings| OpenedBackend::open(config, settings, access));
+        let openings = join_all(openings).await;
+        let mut opened = Vec::new();
+        for (settings, opening) in backends.iter().zip(openings) {
+            match opening {
+                Ok(holder) => opened.push(holder),
+                Err(error) => stored.unread.push((settings.name.clone(), chain(&*error))),
             }
         }
-        for (holder, backend, folder) in opened {
-            let listed = archive::list(&*backend, &folder, Listing::Objects)
-                .await
-                .unwrap_or_else(|error| {
-                    stored.unread.push((holder.clone(), chain(&*error)));
-                    Vec::new()
-                });
+        let listings = opened
+            .iter()
+            .map(|holder| archive::list(&*holder.backend, &holder.folder, Listing::Objects));
+        let listings = join_all(listings).await;
+        for (holder, listing) in opened.into_iter().zip(listings) {
+            let holder_name = BackendName::clone(holder.backend.name());
+            stored.newest_incarnation = stored.newest_incarnation.max(holder.incarnation);
+            stored
+                .heads
+                .extend(holder.head.map(|head| (holder_name.clone(), head)));
+            let listed = listing.unwrap_or_else(|error| {
+                stored.unread.push((holder_name, chain(&*error)));
+                Vec::new()
+            });
             for (name, size, _) in listed {
                 let copy = FileCopy {
-                    backend: Arc::clone(&backend),
-                    folder: folder.clone(),
+                    backend: Arc::clone(&holder.backend),
+                    folder: holder.folder.clone(),
                     size,
                 };
                 stored.files.entry(name).or_default().push(copy);
@@ -269,11 +293,17 @@ impl<'a> Reader<'a> {
             let mut next = None;
             for name in last.pieces() {
                 let after = next.take();
-                for copy in &files[&name] {
+                let copies = &files[&name];
+                let reads = copies.iter().map(|copy| {
+                    copy.read(&name, after, &self.secret)
+                        .map_ok(|(_, continuation)| continuation)
+                });
+                let reads = join_all(reads).await;
+                for (copy, read) in copies.iter().zip(reads) {
                     total += 1;
                     let backend = copy.backend.name();
-                    match copy.read(&name, after, &self.secret).await {
-                        Ok((_, continuation)) => {
+                    match read {
+                        Ok(continuation) => {
                             intact += 1;
                             next = continuation;
                         }
@@ -285,5 +315,41 @@ impl<'a> Reader<'a> {
             }
         }
         (total, total - intact)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use node_config::Loader;
+    use tokio::net::TcpListener;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn silent_backends_are_awaited_together() {
+        const SILENT: usize = 3;
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut yaml = "server: {backend_timeout: 5m}\nbackends:\n".to_owned();
+        for number in 0..SILENT {
+            yaml += &format!(
+                "- {{name: b{number}, endpoint: 'http://{address}', bucket: bucket{number}, access_key_id: c, secret_access_key: c}}\n"
+            );
+        }
+        let config = Loader::new().text("test.yaml", &yaml).load().unwrap().config;
+        let access = BackendAccess::new(&config).unwrap();
+        let all_connected = async {
+            let mut connections = Vec::new();
+            for _ in 0..SILENT {
+                connections.push(listener.accept().await.unwrap());
+            }
+        };
+        tokio::select! {
+            stored = Box::pin(Stored::list(&config, &access)) => panic!("{:?}", stored.unread),
+            connected = timeout(Duration::from_secs(30), all_connected) => connected.unwrap(),
+        }
     }
 }
