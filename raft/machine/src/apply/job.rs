@@ -7,6 +7,7 @@ use raft_types::{Feature, Outcome, Rejection, limits};
 
 use super::context::Context;
 use super::stop::Stop;
+use crate::effect::Effect;
 use crate::port::ReadTables;
 use crate::rows;
 
@@ -27,7 +28,10 @@ pub(super) fn control<T: ReadTables>(
             record.paused = false;
             record.pause_reason.clear();
         }
-        JobChange::Run => record.runs_requested = record.runs_requested.saturating_add(1),
+        JobChange::Run => {
+            record.runs_requested = record.runs_requested.saturating_add(1);
+            context.effect(Effect::Changed(Table::Jobs));
+        }
         JobChange::MoveCursor(cursor) if cursor.from == record.cursor => record.cursor = cursor.to,
         JobChange::MoveCursor(_) => return Err(Rejection::Changed.into()),
     }

@@ -13,8 +13,10 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use node_common::findings::Code;
+use raft_machine::Effect;
 use raft_trace::{Instrument, Span};
 use raft_types::BackendId;
+use raft_types::keys::Table;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -23,7 +25,8 @@ use crate::jobs::AfterRecovery;
 use crate::jobs::next_tick;
 use crate::jobs::{JobError, JobId, LocalNodeStatus, Shared};
 
-/// How often a waiting job checks for an operator's run request while commands are applied: one lookup each time.
+/// How often a waiting job checks for a run request while the state changes: one lookup each time. This finds a request
+/// in an installed snapshot, which emits no effect.
 const REQUEST_POLL: Duration = Duration::from_millis(250);
 
 pub type StepError = Box<dyn Error + Send + Sync>;
@@ -313,19 +316,30 @@ async fn take_turn<J: Job>(job: &mut J, turn: &mut JobContext) -> Result<(), Job
 }
 
 /// Completes when an operator requests a run.
-async fn run_request(scope: Scope, shared: &Shared) {
+pub(crate) async fn run_request(scope: Scope, shared: &Shared) {
     let Scope::Controlled(id) = scope else {
         return pending().await;
     };
     let mut applied = shared.metadata.applied();
+    let mut requests = shared
+        .metadata
+        .handle()
+        .watch_effect(Effect::Changed(Table::Jobs));
     loop {
         // Before the lookup, so that a request which it misses counts as a change.
         applied.mark_unchanged();
         if shared.take_run_request(id) {
             return;
         }
-        // If the state has closed, this only polls.
-        let _ = applied.changed().await;
-        next_tick(REQUEST_POLL).await;
+        let next_poll = async {
+            // If the state has closed, this only polls.
+            let _ = applied.changed().await;
+            next_tick(REQUEST_POLL).await;
+        };
+        tokio::select! {
+            biased;
+            Ok(()) = requests.changed() => {}
+            () = next_poll => {}
+        }
     }
 }

@@ -1,14 +1,16 @@
 //! Tests of the waits that end on an event instead of a timer.
 
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use raft_types::commands::JobChange;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::running_job::RunningJob;
 use crate::jobs::backends::compare_disks::CompareDisks;
-use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
+use crate::jobs::scheduling::runner::{Job, JobContext, Scope, run_request};
 use crate::jobs::{AfterRecovery, JobError, JobId, Shared};
 use crate::testing::World;
 
@@ -45,6 +47,16 @@ async fn each_run_request_wakes_a_waiting_job() {
         assert_eq!(timeout(SOON, steps.recv()).await, Ok(Some(true)));
     }
     job.stop().await;
+}
+
+#[tokio::test]
+async fn a_run_request_waits_for_no_tick() {
+    let world = World::new().await;
+    let mut requested = pin!(run_request(OnRequest::SCOPE, &world.jobs.shared));
+    assert_eq!(requested.as_mut().now_or_never(), None);
+    let request = JobId::Lifecycle.control(JobChange::Run);
+    world.metadata.execute(request).await.unwrap();
+    assert_eq!(requested.now_or_never(), Some(()));
 }
 
 #[tokio::test]
