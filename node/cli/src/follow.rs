@@ -22,6 +22,11 @@ const LINE_EVERY: Duration = Duration::from_secs(10);
 /// How long to keep polling without a leader; covers many elections.
 const WITHOUT_LEADER: Duration = Duration::from_secs(60);
 
+/// Grows with the time that an operation has taken, so that polling prolongs it by about a hundredth.
+fn poll_interval(elapsed: Duration, shortest: Duration) -> Duration {
+    (elapsed / 100).clamp(shortest, LOOK_EVERY)
+}
+
 /// Waits until every reachable node can use the backend.
 pub(crate) async fn attachment(node: &AdminConnection, name: &str, limit: Duration) -> Result<(), CallError> {
     let began = Instant::now();
@@ -38,7 +43,7 @@ pub(crate) async fn attachment(node: &AdminConnection, name: &str, limit: Durati
                  their logs show why"
             ))));
         }
-        sleep(LOOK_EVERY).await;
+        sleep(poll_interval(began.elapsed(), EAGER_INTERVAL)).await;
     }
 }
 
@@ -74,7 +79,7 @@ impl Follower {
     }
 
     fn interval(&self, elapsed: Duration) -> Duration {
-        (elapsed / 100).clamp(self.shortest_interval, LOOK_EVERY)
+        poll_interval(elapsed, self.shortest_interval)
     }
 
     /// Calls `get` after the poll interval, and again while there is no leader.

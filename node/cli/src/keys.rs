@@ -201,7 +201,7 @@ async fn list(node: &AdminConnection) -> Result<KeyList, CallError> {
 }
 
 async fn follow(node: &AdminConnection) -> Result<KeyList, CallError> {
-    let mut follower = Follower::new();
+    let mut follower = Follower::eager();
     let mut total = 0;
     loop {
         let keys = follower.poll(async || list(node).await).await?;

@@ -170,7 +170,7 @@ async fn follow(
     file: &Path,
 ) -> Result<KeyReplacement, AdminError> {
     let mut client = ReplacementsClient::new(node.channel());
-    let mut follower = Follower::new();
+    let mut follower = Follower::eager();
     let mut has_kit = file.exists();
     loop {
         let get = async || {
