@@ -15,6 +15,7 @@ use node_common::{audit, chain};
 use node_config::{BackendKind, ClusterSettings, SettingChange};
 use node_storage::replicas::was_removed;
 use raft_machine::queries;
+use raft_time::ExponentialBackoff;
 use raft_types::records::SettingsRecord;
 use tokio::time::Instant;
 
@@ -23,6 +24,9 @@ use crate::base::roles::Permission;
 use crate::base::service::{AdminService, is_recent, name_of};
 use crate::handlers::tenants::name_refused;
 use crate::{LONGEST_WAIT, LOOK_EVERY};
+
+/// Nodes report new settings as soon as they have applied them, which usually takes milliseconds.
+const ADOPTION_POLL: ExponentialBackoff = ExponentialBackoff::new(Duration::from_millis(5), LOOK_EVERY);
 
 impl AdminService {
     pub(crate) fn current_settings(&self) -> Result<Arc<ClusterSettings>, Error> {
@@ -166,6 +170,7 @@ impl AdminService {
     /// Waits until every reachable node has applied this revision. Returns the nodes that have not.
     pub(crate) async fn until_adopted(&self, revision: u64, wait: Duration) -> Result<Vec<String>, Error> {
         let deadline = Instant::now() + wait;
+        let mut pause = Duration::ZERO;
         loop {
             let received = self.latest_reports().await?;
             let view = self.metadata.local();
@@ -190,7 +195,8 @@ impl AdminService {
             if !may_come || Instant::now() >= deadline {
                 return Ok(waiting);
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            pause = ADOPTION_POLL.after(pause);
+            tokio::time::sleep(pause).await;
         }
     }
 }

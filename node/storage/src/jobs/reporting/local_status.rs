@@ -13,6 +13,7 @@ use node_common::names;
 use parking_lot::Mutex;
 use raft_time::{Age as _, Clock, SystemClock};
 use raft_types::FeatureLevel;
+use tokio::sync::Notify;
 
 use crate::disk_gauge::DiskGauge;
 use crate::jobs::JobStatusRegistry;
@@ -58,6 +59,8 @@ pub struct LocalNodeStatus {
     /// Identifies the file system on which the disk cache was last open.
     cache_file_system: Mutex<Option<String>>,
     is_cache_demanded: AtomicBool,
+    /// Wakes the job that sends the node report, after a change that an admin command may be waiting for.
+    pub report_due: Notify,
     /// What its jobs do.
     pub job_status: Arc<JobStatusRegistry>,
 }
@@ -86,6 +89,7 @@ impl LocalNodeStatus {
             cache: Mutex::default(),
             cache_file_system: Mutex::default(),
             is_cache_demanded: AtomicBool::new(false),
+            report_due: Notify::new(),
             job_status: Arc::default(),
         }
     }

@@ -7,7 +7,7 @@ use crate::jobs::scheduling::runner::{Job, JobContext, Scope};
 use crate::jobs::{AfterRecovery, JobError, Shared};
 use crate::node_report::{About, NodeReport, with_read_refusals};
 
-/// How often. Deletions wait for it, and a backend that is being attached.
+/// The longest time between reports. Deletions wait for it.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -20,7 +20,11 @@ impl Job for SendReports {
     const AFTER_RECOVERY: AfterRecovery = AfterRecovery::Harmless;
 
     async fn wait(&mut self, shared: &Shared) {
-        next_tick(INTERVAL.min(shared.times.tick)).await;
+        tokio::select! {
+            biased;
+            () = shared.local_status.report_due.notified() => {}
+            () = next_tick(INTERVAL.min(shared.times.tick)) => {}
+        }
     }
 
     async fn step(&mut self, JobContext { shared, .. }: &mut JobContext) -> Result<(), JobError> {

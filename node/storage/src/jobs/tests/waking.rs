@@ -10,6 +10,7 @@ use tokio::time::timeout;
 
 use super::running_job::RunningJob;
 use crate::jobs::backends::compare_disks::CompareDisks;
+use crate::jobs::reporting::report::SendReports;
 use crate::jobs::scheduling::runner::{Job, JobContext, Scope, run_request};
 use crate::jobs::{AfterRecovery, JobError, JobId, Shared};
 use crate::testing::World;
@@ -57,6 +58,14 @@ async fn a_run_request_waits_for_no_tick() {
     let request = JobId::Lifecycle.control(JobChange::Run);
     world.metadata.execute(request).await.unwrap();
     assert_eq!(requested.now_or_never(), Some(()));
+}
+
+#[tokio::test]
+async fn a_due_report_waits_for_no_tick() {
+    let world = World::new().await;
+    let mut job = SendReports::default();
+    world.local_status.report_due.notify_one();
+    assert_eq!(job.wait(&world.jobs.shared).now_or_never(), Some(()));
 }
 
 #[tokio::test]
