@@ -106,6 +106,25 @@ impl AttachParts {
         }
     }
 
+    /// How long this node waits before it attaches a backend that is new in this revision of the settings.
+    ///
+    /// One node starts at once and writes the identity: the owner of a disk, or else the leader. The others then only
+    /// read it. Even that node waits if the revision's budgets are not in effect yet, or if the name is that of a
+    /// removed backend, whose new record an admin command has yet to create.
+    fn first_pause(&self, backend: &BackendSettings, revision: u64) -> Duration {
+        let writes_identity = match backend.node() {
+            Some(owner) => *owner == self.access.own,
+            None => self.metadata.leads(),
+        };
+        let is_in_effect = self.local_status.settings_revision() >= revision;
+        if writes_identity && is_in_effect && matches!(was_removed(&self.metadata, &backend.name), Ok(false))
+        {
+            Duration::ZERO
+        } else {
+            INTERVAL
+        }
+    }
+
     /// Borrows these parts to attach a backend.
     pub fn attacher(&self) -> Attacher<'_> {
         Attacher {
@@ -131,7 +150,7 @@ impl KeepAttaching {
         let keepers = backends.iter().map(|settings| {
             (
                 settings.name.clone(),
-                Keeper::start(parts, settings, Adapter::Current),
+                Keeper::start(parts, settings, Adapter::Current, INTERVAL),
             )
         });
         let mut tasks = JoinSet::new();
@@ -155,9 +174,14 @@ enum Adapter {
 }
 
 impl Keeper {
-    fn start(parts: &AttachParts, settings: &BackendSettings, adapter: Adapter) -> Self {
+    fn start(
+        parts: &AttachParts,
+        settings: &BackendSettings,
+        adapter: Adapter,
+        first_pause: Duration,
+    ) -> Self {
         let mut task = JoinSet::new();
-        task.spawn(keep(parts.clone(), settings.clone(), adapter));
+        task.spawn(keep(parts.clone(), settings.clone(), adapter, first_pause));
         if parts.access.local_directory(settings).is_some() {
             task.spawn(watch_mount(parts.clone(), settings.name.clone()));
         }
@@ -176,7 +200,11 @@ impl Keeper {
 async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTreeMap<BackendName, Keeper>) {
     let mut followed = None;
     loop {
-        next_tick(INTERVAL).await;
+        tokio::select! {
+            biased;
+            () = parts.local_status.settings_applied.notified() => {}
+            () = next_tick(INTERVAL) => {}
+        }
         // Other readers of the metadata report a failure.
         let _ = parts.access.follow(&parts.metadata.local());
         mounts::close_removed(&parts.access.disks, &parts.metadata);
@@ -204,7 +232,10 @@ async fn follow(parts: AttachParts, agreement: Arc<Agreement>, mut keepers: BTre
             let same = earlier
                 .remove(&backend.name)
                 .filter(|keeper| keeper.settings.kind == backend.kind);
-            let keeper = same.unwrap_or_else(|| Keeper::start(&parts, backend, Adapter::Outdated));
+            let keeper = same.unwrap_or_else(|| {
+                let first_pause = parts.first_pause(backend, revision);
+                Keeper::start(&parts, backend, Adapter::Outdated, first_pause)
+            });
             keepers.insert(backend.name.clone(), keeper);
         }
         for (dropped, mut keeper) in earlier {
@@ -239,10 +270,10 @@ async fn probe_writes(parts: AttachParts, settings: BackendSettings) {
     }
 }
 
-async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapter) {
+async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapter, first_pause: Duration) {
     let mut told = None;
     // `None` while the backend is usable.
-    let mut pause = Some(INTERVAL);
+    let mut pause = Some(first_pause);
     let mut checked = raft_time::monotonic();
     let mut key = parts.access.secrets.get(&settings.name);
     let mut retries = RetrySchedule::default();
@@ -280,6 +311,7 @@ async fn keep(parts: AttachParts, settings: BackendSettings, mut adapter: Adapte
             parts
                 .local_status
                 .set_problem_of(Code::BackendNotAttached, settings.name.as_str(), None);
+            parts.local_status.report_due.notify_one();
             continue;
         };
         retries.record(&parts.backends, &settings, &error);
@@ -322,4 +354,44 @@ async fn attach(parts: &AttachParts, settings: &BackendSettings) -> Result<(), A
     let account = parts.backends.usage().account(&settings.name);
     without_retries(found_on(settings, &parts.access, Some(account))).await?;
     parts.attacher().attach(settings).await
+}
+
+#[cfg(test)]
+mod tests {
+    use node_config::Loader;
+    use node_storage::testing::World;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_writer_of_the_identity_attaches_at_once() {
+        let world = World::new().await;
+        let file = Loader::new().text("test", "backends: [{name: added, type: memory}]");
+        let config = file.load().unwrap().config;
+        let parts = AttachParts {
+            metadata: world.metadata.clone(),
+            identity: world.identity.clone(),
+            backends: Arc::clone(&world.attached),
+            access: BackendAccess::new(&config).unwrap(),
+            timeout: config.cluster.backend_timeout,
+            memory: BodyMemory::unbounded(),
+            local_status: Arc::clone(&world.local_status),
+        };
+        let in_effect = world.local_status.settings_revision();
+        let mut backend = config.cluster.backends[0].clone();
+        assert_eq!(parts.first_pause(&backend, in_effect), Duration::ZERO);
+        assert_eq!(parts.first_pause(&backend, in_effect + 1), INTERVAL);
+        for (node, expected) in [
+            (parts.access.own.clone(), Duration::ZERO),
+            ("other".parse().unwrap(), INTERVAL),
+        ] {
+            backend.kind = BackendKind::Node {
+                node,
+                path: "/srv/disk".into(),
+            };
+            assert_eq!(parts.first_pause(&backend, in_effect), expected);
+        }
+        drop(parts);
+        world.shutdown().await;
+    }
 }

@@ -61,6 +61,8 @@ pub struct LocalNodeStatus {
     is_cache_demanded: AtomicBool,
     /// Wakes the job that sends the node report, after a change that an admin command may be waiting for.
     pub report_due: Notify,
+    /// Wakes the task that attaches backends, once new settings are in effect.
+    pub settings_applied: Notify,
     /// What its jobs do.
     pub job_status: Arc<JobStatusRegistry>,
 }
@@ -90,6 +92,7 @@ impl LocalNodeStatus {
             cache_file_system: Mutex::default(),
             is_cache_demanded: AtomicBool::new(false),
             report_due: Notify::new(),
+            settings_applied: Notify::new(),
             job_status: Arc::default(),
         }
     }
@@ -116,7 +119,7 @@ impl LocalNodeStatus {
     }
 
     /// The revision of the settings in effect on this node.
-    pub(crate) fn settings_revision(&self) -> u64 {
+    pub fn settings_revision(&self) -> u64 {
         self.settings.load().revision
     }
 
