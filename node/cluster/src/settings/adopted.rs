@@ -17,6 +17,7 @@ use node_storage::node_report::Drift;
 use node_storage::objects::Access;
 use node_storage::replicas::Backends;
 use raft::Admission;
+use raft_types::keys::Table;
 use tokio::sync::{Mutex, watch};
 
 use crate::old_formats::v0_6;
@@ -291,10 +292,10 @@ impl KeepAdopted {
     /// A task that keeps `adopted` current, and reports failures to `status`.
     pub fn new(adopted: Arc<Adopted>, status: Arc<LocalNodeStatus>) -> Self {
         Self {
+            poll: StatePoll::woken_by(Table::Settings, &adopted.agreement.metadata),
             adopted,
             status,
             last_failure: None,
-            poll: StatePoll::default(),
         }
     }
 }
@@ -309,7 +310,12 @@ impl BackgroundTask for KeepAdopted {
 
     /// A failure has its own log line and status code, so the runner does not count it as a failed job.
     async fn step(&mut self) -> Result<(), StepError> {
+        let before = self.adopted.settings_status.load().revision;
         let failure = self.adopted.follow().await.err().map(|error| chain(&error));
+        if self.adopted.settings_status.load().revision != before {
+            self.status.settings_applied.notify_one();
+            self.status.report_due.notify_one();
+        }
         // Log each cause once.
         if let Some(why) = &failure
             && failure != self.last_failure

@@ -205,10 +205,10 @@ fn checked_part(edit: &FileEdit, file: &FileSource, is_paired: bool) -> FileEdit
 /// change.
 pub fn keep_saved(agreement: Arc<Agreement>, config: LoadedConfig) -> impl BackgroundTask {
     KeepSaved {
+        poll: StatePoll::woken_by(Table::Settings, &agreement.metadata),
         agreement,
         config,
         saved: None,
-        poll: StatePoll::default(),
     }
 }
 

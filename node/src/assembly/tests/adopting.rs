@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use node_cluster::settings::adopted::{Adopted, KeepAdopted};
 use node_cluster::settings::agreement::Agreement;
 use node_cluster::settings::validator::SettingsValidator;
@@ -9,7 +10,7 @@ use node_common::findings::Code;
 use node_config::{ClusterSettings, Loader};
 use node_crypto::ClusterSecret;
 use node_identity::grants::Grants;
-use node_storage::jobs::{BackgroundTasks, SharedSettingsStatus};
+use node_storage::jobs::{BackgroundTask, BackgroundTasks, SharedSettingsStatus};
 use node_storage::objects::{Access, Granted};
 use node_storage::testing::{Fate, World, bytes};
 use raft::Admission;
@@ -37,6 +38,24 @@ fn agreement(world: &World) -> Arc<Agreement> {
     })
 }
 
+fn started_with(agreement: &Arc<Agreement>, settings: &ClusterSettings) -> (Adopted, Arc<Access>) {
+    let granted = Granted {
+        revision: 0,
+        policy: Arc::new(Grants::of(settings)),
+    };
+    let access = Arc::new(Access::new(Arc::<Agreement>::clone(agreement), granted));
+    let adopted = Adopted::new(
+        Arc::clone(agreement),
+        Arc::clone(&access),
+        Arc::default(),
+        SharedSettingsStatus::default(),
+        watch::Sender::new(Admission::Undecided),
+        settings,
+        settings,
+    );
+    (adopted, access)
+}
+
 fn exists(world: &World, bucket: &str) -> bool {
     let name = BucketName::new(bucket).unwrap();
     let found = queries::bucket_by_name(&world.metadata.local(), &name).unwrap();
@@ -61,25 +80,31 @@ async fn whoever_sees_settings_sees_the_buckets_that_they_name() {
 }
 
 #[tokio::test]
+async fn new_settings_are_applied_and_reported_without_a_tick() {
+    let world = World::new().await;
+    let agreement = agreement(&world);
+    let settings = with_bucket("photos");
+    let (adopted, _) = started_with(&agreement, &settings);
+    let status = Arc::clone(&world.local_status);
+    let mut task = KeepAdopted::new(Arc::new(adopted), Arc::clone(&status));
+    agreement.reach(&settings).await.unwrap();
+    assert_eq!(task.wait().now_or_never(), Some(()));
+    // Only the first step finds a new revision.
+    for expected in [Some(()), None] {
+        Box::pin(task.step()).await.unwrap();
+        assert_eq!(status.report_due.notified().now_or_never(), expected);
+        assert_eq!(status.settings_applied.notified().now_or_never(), expected);
+    }
+    world.finish().await;
+}
+
+#[tokio::test]
 async fn what_was_revoked_is_revoked_although_a_bucket_cannot_be_made() {
     let world = World::new().await;
     let agreement = agreement(&world);
     let (old, new) = (with_bucket("photos"), with_bucket("music"));
     agreement.reach(&old).await.unwrap();
-    let granted = Granted {
-        revision: 0,
-        policy: Arc::new(Grants::of(&old)),
-    };
-    let access = Arc::new(Access::new(Arc::<Agreement>::clone(&agreement), granted));
-    let adopted = Adopted::new(
-        Arc::clone(&agreement),
-        Arc::clone(&access),
-        Arc::default(),
-        SharedSettingsStatus::default(),
-        watch::Sender::new(Admission::Undecided),
-        &old,
-        &old,
-    );
+    let (adopted, access) = started_with(&agreement, &old);
     adopted.follow().await.unwrap();
     let is_granted = |key: &str| access.policy().credential(key).is_some();
     assert!(is_granted("of-photos"));

@@ -1,9 +1,13 @@
 //! A polling wait that skips its ticks while a task has nothing to do and its inputs are unchanged.
 
+use std::future::pending;
 use std::mem;
 use std::time::Duration;
 
 use raft::{Leadership, next_tick};
+use raft_machine::Effect;
+use raft_types::keys::Table;
+use tokio::sync::watch;
 
 use crate::metadata::Metadata;
 
@@ -22,21 +26,39 @@ pub struct StatePoll {
     /// a change is not enough.
     is_stable: bool,
     is_idle: bool,
+    /// Changes that end the wait ahead of the tick.
+    urgent: Option<watch::Receiver<()>>,
 }
 
 impl StatePoll {
+    /// A poll whose waits also end as soon as `table` changes. For a table that changes rarely, while an operator waits.
+    pub fn woken_by(table: Table, metadata: &Metadata) -> Self {
+        Self {
+            urgent: Some(metadata.handle().watch_effect(Effect::Changed(table))),
+            ..Self::default()
+        }
+    }
+
     /// Completes at the next tick of `interval`, or after [`set_idle`](Self::set_idle) at the first tick after a change.
     pub async fn next(&mut self, metadata: &Metadata, interval: Duration) {
         let may_skip = mem::take(&mut self.is_idle) && self.is_stable;
-        if let Some(seen) = self.seen.filter(|_| may_skip) {
-            let tick_after_change = async {
-                seen.changed(metadata).await;
+        let idle_since = self.seen.filter(|_| may_skip);
+        let tick = async {
+            if let Some(seen) = idle_since {
+                let tick_after_change = async {
+                    seen.changed(metadata).await;
+                    next_tick(interval).await;
+                };
+                // A timeout is the fallback.
+                let _ = tokio::time::timeout_at(next_tick(FALLBACK).deadline(), tick_after_change).await;
+            } else {
                 next_tick(interval).await;
-            };
-            // A timeout is the fallback.
-            let _ = tokio::time::timeout_at(next_tick(FALLBACK).deadline(), tick_after_change).await;
-        } else {
-            next_tick(interval).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = next_change(self.urgent.as_mut()) => {}
+            () = tick => {}
         }
         let inputs = Inputs::of(metadata);
         self.is_stable = self.seen.replace(inputs) == Some(inputs);
@@ -47,6 +69,16 @@ impl StatePoll {
     pub fn set_idle(&mut self) {
         self.is_idle = true;
     }
+}
+
+/// Never completes without a receiver, or once the node has stopped.
+async fn next_change(changes: Option<&mut watch::Receiver<()>>) {
+    if let Some(changes) = changes
+        && changes.changed().await.is_ok()
+    {
+        return;
+    }
+    pending::<()>().await;
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
