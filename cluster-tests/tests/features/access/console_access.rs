@@ -234,6 +234,17 @@ async fn partial_failures_are_reported_and_logged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_long_move_finishes_and_counts_the_batch_of_a_failure() {
+    let (node, ui) = start().await;
+    deny_on_b(&node, "s3:DeleteObject").await;
+    // After this many objects, `f/b` and `f/c` form the second batch of a step.
+    let form = "prefix=f/&to_bucket=files&to=g/&after=f/&done=100&total=104";
+    let counts = "moved: 102 of 104. Failed: 1. Not tried: 1.";
+    assert_shows(ui.post("move", form).await, 403, &[counts, "\"f/b\""]);
+    assert_eq!(node.client().list("files").await, ["f/b", "g/a", "g/b", "g/c"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_move_keeps_the_class_and_the_effective_acl() {
     let (node, ui) = start().await;
     let s3 = node.client();

@@ -8,6 +8,7 @@ use api_s3::port::{
     Operation, ReadConditions, WriteConditions,
 };
 use bytes::{Buf, Bytes};
+use futures_util::future::join_all;
 use http::StatusCode;
 use raft_machine::queries;
 use raft_time::{Clock, SystemClock};
@@ -26,6 +27,10 @@ use crate::store::ObjectRef;
 
 /// A step starts no further copy after this long.
 const STEP_TIME: Duration = Duration::from_secs(1);
+/// The most objects that are copied at once, which lets them share their commits and round trips.
+const BATCH_OBJECTS: usize = 16;
+/// Keeps a step short, and its memory small.
+const BATCH_BYTES: u64 = 16 << 20;
 
 /// Every mode keeps the storage class.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,8 +55,8 @@ pub(crate) async fn restore(context: &ConsoleContext<'_>) -> Result<(), Problem>
     Ok(())
 }
 
-/// Copies or moves the object named by the parameter `key`, or else does one step of `selection`. Stops at the first
-/// failure.
+/// Copies or moves the object named by the parameter `key`, or else does one step of `selection`. Stops after the first
+/// batch with a failure.
 pub(crate) async fn transfer(
     context: &ConsoleContext<'_>,
     mode: Mode,
@@ -95,23 +100,39 @@ pub(crate) async fn transfer(
         format!("Objects {verb}: {done} of {total}.")
     };
     let deadline = Instant::now() + STEP_TIME;
-    for (index, key) in keys.iter().enumerate() {
-        if index > 0 && Instant::now() >= deadline {
+    let mut left = keys.as_slice();
+    let mut last_batch = 0;
+    while !left.is_empty() {
+        if last_batch > 0 && Instant::now() >= deadline {
             has_more = true;
             break;
         }
-        let was_found = Box::pin(transfer.one_of_many(key)).await.map_err(|mut problem| {
+        let limit = batch_limit(progress.done, last_batch).min(left.len());
+        let results = Box::pin(transfer.batch(&left[..limit])).await?;
+        last_batch = results.len();
+        let mut first_failure = None;
+        for (key, result) in left.iter().zip(results) {
+            match result {
+                Ok(was_found) => progress.done += u64::from(was_found),
+                Err(problem) => {
+                    progress.failed += 1;
+                    first_failure.get_or_insert((key, problem));
+                }
+            }
+            progress.after = Some(key.as_str().to_owned());
+        }
+        if let Some((key, mut problem)) = first_failure {
             problem.message = format!(
-                "{} Not tried: {}. Stopped at {:?}. {}",
+                "{} Failed: {}. Not tried: {}. Stopped at {:?}. {}",
                 so_far(&progress),
-                count((progress.total() - progress.done).saturating_sub(1)),
+                count(progress.failed),
+                count(progress.total() - progress.done - progress.failed),
                 key.as_str(),
                 problem.message
             );
-            problem
-        })?;
-        progress.done += u64::from(was_found);
-        progress.after = Some(key.as_str().to_owned());
+            return Err(problem);
+        }
+        left = &left[last_batch..];
     }
     if has_more {
         let message = so_far(&progress);
@@ -131,28 +152,59 @@ struct Transfer<'a> {
 }
 
 impl Transfer<'_> {
-    /// Copies or moves one object of a selection. It can be repeated after an interruption. Returns `false` if the object
-    /// is gone.
-    async fn one_of_many(&self, key: &ObjectKey) -> Result<bool, Problem> {
+    /// Copies or moves the first of `keys`, and as many others as fit into a batch, concurrently. Each result is `false`
+    /// if the object is gone.
+    async fn batch(&self, keys: &[ObjectKey]) -> Result<Vec<Result<bool, Problem>>, Problem> {
+        let bucket = self.context.params.bucket()?;
+        let mut sources = Vec::new();
+        for key in keys {
+            sources.push(ObjectRef {
+                bucket: bucket.clone(),
+                key: key.clone(),
+                version: None,
+            });
+        }
+        let mut prepared = join_all(sources.iter().map(|source| self.prepare(source))).await;
+        let mut sizes = Vec::new();
+        for request in prepared.iter().map_while(|result| result.as_ref().ok()) {
+            sizes.push(request.as_ref().map_or(0, |request| request.info.size));
+        }
+        prepared.truncate(batch_length(&sizes));
+        Ok(join_all(prepared.into_iter().map(|request| self.carry_out(request))).await)
+    }
+
+    fn target_of(&self, source: &ObjectRef) -> String {
+        source.key.as_str().replacen(self.from, &self.to, 1)
+    }
+
+    /// Checks an object, and changes nothing. Returns `None` if it is gone.
+    async fn prepare<'s>(&self, source: &'s ObjectRef) -> Result<Option<CopyRequest<'s>>, Problem> {
         let Self { context, mode, .. } = *self;
-        let source = ObjectRef {
-            bucket: context.params.bucket()?,
-            key: key.clone(),
-            version: None,
-        };
-        let target = key.as_str().replacen(self.from, &self.to, 1);
+        let target = self.target_of(source);
         // A later step would find the new object, and the check for an earlier copy could find the source itself.
         if source.bucket == self.to_bucket && self.selection.covers(&context.params, &target)? {
             return Err(Problem::invalid(format!(
                 "Its new name, {target:?}, is itself among the selected names. Choose a destination outside of them."
             )));
         }
-        let (info, details) = match context.store.head(&source).await {
-            Err(Error::NoSuchKey { .. }) => return Ok(false),
+        let (info, details) = match context.store.head(source).await {
+            Err(Error::NoSuchKey { .. }) => return Ok(None),
             found => found?,
         };
-        let is_marker = info.size == 0 && key.as_str().ends_with('/');
-        let request = CopyRequest::new(context, &source, info, details, mode).await?;
+        CopyRequest::new(context, source, info, details, mode)
+            .await
+            .map(Some)
+    }
+
+    /// Copies or moves a prepared object. It can be repeated after an interruption.
+    async fn carry_out(&self, prepared: Result<Option<CopyRequest<'_>>, Problem>) -> Result<bool, Problem> {
+        let Self { context, mode, .. } = *self;
+        let Some(request) = prepared? else {
+            return Ok(false);
+        };
+        let source = request.source;
+        let target = self.target_of(source);
+        let is_marker = request.info.size == 0 && source.key.as_str().ends_with('/');
         // The root of a bucket needs no marker.
         if !(is_marker && target.is_empty()) {
             let target = ObjectRef {
@@ -170,10 +222,27 @@ impl Transfer<'_> {
             }
         }
         if mode == Mode::Move {
-            delete_source(context, &source, request.info.etag).await?;
+            delete_source(context, source, request.info.etag).await?;
         }
         Ok(true)
     }
+}
+
+/// The most objects in the next batch, after `done` in all and `last_batch` in the previous one. Batches grow only with
+/// success, because the other objects of a batch go on after a failure, and most failures show at once.
+fn batch_limit(done: u64, last_batch: usize) -> usize {
+    (done as usize / 2).min(2 * last_batch).clamp(1, BATCH_OBJECTS)
+}
+
+/// How many of the objects with these sizes form a batch. `sizes` ends before an object that has failed its checks. Such
+/// an object, like a large one, gets a batch of its own once it is the first.
+fn batch_length(sizes: &[u64]) -> usize {
+    let mut bytes = 0;
+    let fitting = sizes.iter().take_while(|size| {
+        bytes += **size;
+        bytes <= BATCH_BYTES
+    });
+    fitting.count().max(1)
 }
 
 /// The new key of an object, or the new prefix of a folder. An object keeps its name if only a folder is given.
@@ -417,7 +486,28 @@ async fn delete_source(context: &ConsoleContext<'_>, source: &ObjectRef, etag: E
 
 #[cfg(test)]
 mod tests {
-    use super::{Params, destination};
+    use super::{BATCH_BYTES, Params, batch_length, batch_limit, destination};
+
+    #[test]
+    fn batches_grow_with_success() {
+        let mut batches = Vec::new();
+        let mut done = 0;
+        while done < 60 {
+            let batch = batch_limit(done, batches.last().copied().unwrap_or(0));
+            done += batch as u64;
+            batches.push(batch);
+        }
+        assert_eq!(batches, [1, 1, 1, 1, 2, 3, 4, 6, 9, 14, 16, 16]);
+        assert_eq!(batch_limit(1000, 1), 2, "after a large object");
+    }
+
+    #[test]
+    fn large_and_refused_objects_go_alone() {
+        let half = BATCH_BYTES / 2;
+        assert_eq!(batch_length(&[half, half, 1]), 2);
+        assert_eq!(batch_length(&[BATCH_BYTES + 1, 0]), 1);
+        assert_eq!(batch_length(&[]), 1);
+    }
 
     #[test]
     fn a_destination_is_read_as_people_type_it() {
