@@ -52,6 +52,12 @@ impl Scan {
         if self.has_ended || self.context.is_stopping() {
             return Ok(None);
         }
+        // Read before the view, so that a row which the view lacks changes the index.
+        let applied = self.context.shared.metadata.applied_index();
+        if self.context.empty_lanes.lock().get(&self.lane) == Some(&applied) {
+            self.has_ended = true;
+            return Ok(Some(Batch::default()));
+        }
         if self.burst >= BURST {
             tokio::time::sleep(std::mem::take(&mut self.burst)).await;
         }
@@ -74,6 +80,9 @@ impl Scan {
         if lane == Lane::Walk && page.next.is_some() {
             JobId::Replicate.count_scanned(limit);
         }
+        if lane != Lane::Walk && after.is_none() && page.work.is_empty() {
+            self.context.empty_lanes.lock().insert(lane, applied);
+        }
         self.policies = Some(policies);
         self.reading += took;
         self.burst += took;
@@ -95,4 +104,39 @@ pub(super) fn show_held(page: &Batch, pass: &Pass) -> u64 {
         pass.hold(obstacle, *blobs);
     }
     page.held.values().sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_types::commands::JobChange;
+
+    use super::*;
+    use crate::jobs::repair::BlobClaims;
+    use crate::jobs::repair::worker_pool::WorkerPool;
+    use crate::testing::World;
+
+    /// Scans an empty lane, and returns whether that has read the state.
+    async fn reads_state(pool: &WorkerPool) -> bool {
+        let mut scan = Scan::new(&pool.context, Lane::Missing, None);
+        assert_eq!(scan.next().await.unwrap(), Some(Batch::default()));
+        assert_eq!(scan.next().await.unwrap(), None);
+        scan.policies.is_some()
+    }
+
+    #[tokio::test]
+    async fn an_empty_lane_is_read_again_only_after_a_command() {
+        let world = World::new().await;
+        let (_stop, stopped) = tokio::sync::watch::channel(false);
+        let claims = BlobClaims::default();
+        let pool = WorkerPool::new(JobId::Repair, &world.jobs.shared, &claims, &stopped);
+        let applied = world.metadata.applied_index();
+        assert!(reads_state(&pool).await);
+        // The session may still be settling its commands.
+        assert!(!reads_state(&pool).await || world.metadata.applied_index() > applied);
+
+        let command = JobId::Lifecycle.control(JobChange::Run);
+        world.metadata.execute(command).await.unwrap();
+        assert!(reads_state(&pool).await);
+        world.shutdown().await;
+    }
 }

@@ -64,6 +64,8 @@ pub(super) struct RepairContext {
     blobs: Mutex<KeyedBackoff<(Lane, BlobId)>>,
     /// The stored size of each blob that a task is encoding or decoding.
     pub(super) converting: Mutex<BTreeMap<BlobId, u64>>,
+    /// The applied index at which each lane of work rows was last found empty.
+    pub(super) empty_lanes: Mutex<BTreeMap<Lane, u64>>,
     pub(super) share: ShareReservations,
     recent: Mutex<Option<(StatePosition, Instant, Arc<Goals>)>>,
     /// As of the last reading of the policies.
@@ -184,6 +186,7 @@ impl WorkerPool {
         let context = RepairContext {
             shared: shared.clone(),
             urgent: UrgentWork::default(),
+            empty_lanes: Mutex::default(),
             converting: Mutex::default(),
             share: ShareReservations::default(),
             recent: Mutex::default(),
