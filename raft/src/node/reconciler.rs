@@ -143,8 +143,10 @@ impl Reconciler {
         let nodes: BTreeMap<_, _> = queries::nodes(&view)?.into_iter().collect();
         // A new node replicates the log before it validates the settings. If it cannot use them it crash-loops, and as
         // a voter it could cost the cluster its quorum.
-        let has_settings = queries::settings(&view)?.is_some();
-        let has_started = |node| !has_settings || nodes.get(&node).is_none_or(|record| record.seen.is_some());
+        let is_any_starting =
+            nodes.values().any(|record| record.seen.is_none()) && queries::settings(&view)?.is_some();
+        let has_started =
+            |node| !is_any_starting || nodes.get(&node).is_none_or(|record| record.seen.is_some());
         let serving = self.handle.shared().serving.lock().clone();
         let can_serve = |node| {
             let session = nodes.get(&node).and_then(|record| record.session);
