@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use openraft::async_runtime::watch::WatchReceiver;
 use raft_time::Age as _;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout_at};
 
 use super::{digests, history};
 use crate::consensus::{RaftId, ServerWatch};
@@ -56,7 +56,12 @@ impl Monitor {
             self.send_probes();
             self.yield_leadership().await;
             self.allow_elections();
-            if let Ok(false) = timeout(INTERVAL, server.changed()).await {
+            // A shortened interval would postpone a pending hand-over by a further one.
+            let pause = match self.hand_over_at {
+                Some(_) => sleep(INTERVAL),
+                None => next_tick(INTERVAL),
+            };
+            if let Ok(false) = timeout_at(pause.deadline(), server.changed()).await {
                 return;
             }
         }
