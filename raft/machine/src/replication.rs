@@ -6,7 +6,7 @@ use raft_types::keys::{KeyRange, Table, VersionKey};
 use raft_types::pair::PairState;
 use raft_types::records::{DocumentKind, Identity, MetadataPair, VersionEntry, VersionName};
 use raft_types::replication::{
-    ListPosition, ListedVersion, MAX_LISTED, Origin, PendingKey, PendingRecord, ReceivedKey, Replica,
+    ListPosition, ListedVersion, MAX_LISTED, Origin, PendingKey, PendingRecord, Rank, ReceivedKey, Replica,
     ReplicaAttributes, Report, ReportKey, Revisions, Role, SiteKey, SiteRecord, TrackedKey, TrackedRecord,
     VersionPage,
 };
@@ -16,6 +16,9 @@ use crate::fault::Fault;
 use crate::port::{ReadTables, StorageFault};
 use crate::queries::{self, Lookup, VersionListEntry, VersionStart, VersionsQuery};
 use crate::{pair, rows};
+
+/// Noncurrent entries that are searched for the place of a late version. An even older one goes beneath these.
+pub(crate) const MAX_DEPTH: usize = 1000;
 
 /// The replication state of a bucket.
 pub fn site(tables: &impl ReadTables, bucket: BucketId) -> Result<Option<SiteRecord>, Fault> {
@@ -167,6 +170,36 @@ pub fn entry_before(
     let key = key.clone();
     let mut older = rows::page(tables, &range, Some(&VersionKey { bucket, key, version }), 1)?;
     Ok(older.pop().map(|(_, entry)| entry))
+}
+
+/// The entry beneath which a version of this rank belongs; `None` if it is the newest. Late versions beneath the same
+/// entry keep the order of their arrival.
+pub fn successor(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    key: &ObjectKey,
+    rank: Rank,
+) -> Result<Option<VersionId>, Fault> {
+    let mut found = None;
+    if let Some(current) = queries::current(tables, bucket, key)? {
+        if tracked(tables, bucket, current.version, current.modified)?.rank() < rank {
+            return Ok(None);
+        }
+        found = Some(current.version);
+    }
+    let mut entries = rows::scan::<_, VersionKey>(tables, &VersionKey::of_object(bucket, key))?;
+    for _ in 0..MAX_DEPTH {
+        let Some((row, entry)) = entries.take()? else {
+            break;
+        };
+        if tracked(tables, bucket, row.version, entry.modified())?.rank() < rank {
+            break;
+        }
+        if found.is_none() || !row.version.is_late() {
+            found = Some(row.version);
+        }
+    }
+    Ok(found)
 }
 
 /// The entry of a key that has this origin, whether it was received or written here.

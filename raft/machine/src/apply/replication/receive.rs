@@ -1,12 +1,11 @@
 //! Applies the other cluster's writes to a standby. Only a null version replaces another.
 
 use raft_types::commands::{AbortUpload, Acl, ObjectChange, TagSet};
-use raft_types::keys::VersionKey;
 use raft_types::records::{
     DeathCause, DeleteMarker, EventKind, ObjectRecord, RetentionMode, VersionEntry, VersionName, Versioning,
 };
 use raft_types::replication::{
-    MAX_AHEAD, MAX_CLOCK_ERROR, Origin, Rank, ReceivedKey, ReceivedRecord, Replica, ReplicaAttributes,
+    MAX_AHEAD, MAX_CLOCK_ERROR, Origin, ReceivedKey, ReceivedRecord, Replica, ReplicaAttributes,
     ReplicaWrite, ReplicatedContent, Revisions, SiteRecord, TrackedKey, TrackedRecord,
 };
 use raft_types::{BucketId, Committed, ETag, Feature, MillisUtc, Outcome, Rejection, VersionId};
@@ -18,10 +17,7 @@ use crate::apply::stop::Stop;
 use crate::apply::versions::{self, Place};
 use crate::apply::{attempts, bucket, commit, complete, events, named_key, upload};
 use crate::port::ReadTables;
-use crate::{queries, replication, rows};
-
-/// Noncurrent entries that are searched for the place of a late version. An even older one goes beneath these.
-pub(super) const MAX_DEPTH: usize = 1000;
+use crate::{queries, replication};
 
 /// A replicated version that the bucket does not have yet.
 #[derive(Clone, Copy)]
@@ -79,7 +75,7 @@ pub(super) fn write<T: ReadTables>(
         covered::remove_entry(context, &place, &null, false)?;
     }
     let mut late = None;
-    if let Some(newer) = successor(context, &place, replica.rank())? {
+    if let Some(newer) = replication::successor(&*context.tx, bucket, &key, replica.rank())? {
         site.late_versions += 1;
         late = Some(required(newer.beneath(site.late_versions), Rejection::TooLarge)?);
     }
@@ -145,36 +141,6 @@ fn discard<T: ReadTables>(context: &mut Context<'_, '_, T>, content: ReplicatedC
         ReplicatedContent::Marker(_) => {}
     }
     Ok(())
-}
-
-/// The entry beneath which a version of this rank belongs; `None` if it is the newest. Late versions beneath the same
-/// entry keep the order of their arrival.
-fn successor<T: ReadTables>(
-    context: &Context<'_, '_, T>,
-    place: &Place<'_>,
-    rank: Rank,
-) -> Result<Option<VersionId>, Stop> {
-    let tables = &*context.tx;
-    let mut found = None;
-    if let Some(current) = versions::current(context, place)? {
-        if replication::tracked(tables, place.bucket, current.version, current.modified)?.rank() < rank {
-            return Ok(None);
-        }
-        found = Some(current.version);
-    }
-    let mut entries = rows::scan::<_, VersionKey>(tables, &VersionKey::of_object(place.bucket, place.key))?;
-    for _ in 0..MAX_DEPTH {
-        let Some((row, entry)) = entries.take()? else {
-            break;
-        };
-        if replication::tracked(tables, place.bucket, row.version, entry.modified())?.rank() < rank {
-            break;
-        }
-        if found.is_none() || !row.version.is_late() {
-            found = Some(row.version);
-        }
-    }
-    Ok(found)
 }
 
 /// Stores a new version: a client's as the current one, and a replicated one at its place, with its date and ETag.

@@ -5,7 +5,6 @@ use raft_types::records::{EventKind, VersionEntry};
 use raft_types::replication::{Origin, Removal};
 use raft_types::{BucketId, Feature};
 
-use super::receive::MAX_DEPTH;
 use crate::apply::context::Context;
 use crate::apply::stop::Stop;
 use crate::apply::versions::{self, Found, Place};
@@ -48,7 +47,7 @@ fn has_only_markers_above<T: ReadTables>(
         return Ok(current.version == wanted.version());
     }
     let mut entries = rows::scan::<_, VersionKey>(tables, &VersionKey::of_object(place.bucket, place.key))?;
-    for _ in 0..MAX_DEPTH {
+    for _ in 0..replication::MAX_DEPTH {
         match entries.take()? {
             Some((row, _)) if row.version == wanted.version() => return Ok(true),
             Some((_, VersionEntry::DeleteMarker(_))) => {}
