@@ -20,6 +20,7 @@ mod forks;
 pub(crate) mod history;
 pub(crate) mod inspect;
 pub(crate) mod keyrings;
+mod late_replicas;
 pub mod later_writes;
 pub(crate) mod named_keys;
 pub mod offline;

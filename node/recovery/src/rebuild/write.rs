@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use node_crypto::footer::{ChecksumAlgorithm as FooterAlgorithm, Footer, FooterFacts};
-use node_storage::objects::{Rewrite, WriteFacts};
+use node_storage::objects::{LatePlace, Rewrite, WriteFacts};
 use node_storage::replicas::frame;
 use raft_machine::apply::RecoveryStep;
 use raft_machine::queries;
@@ -40,6 +40,7 @@ pub(super) struct Write {
     pub(super) versioning: Versioning,
     pub(super) lock: Option<BucketLock>,
     pub(super) rewrite: Option<Rewrite>,
+    pub(super) late: Option<LatePlace>,
 }
 
 impl Write {
@@ -63,6 +64,7 @@ impl Write {
             versioning,
             lock,
             rewrite,
+            late,
         } = WriteFacts::parse(&facts.system_metadata);
         let mut object = NewObject {
             size: body.len,
@@ -97,6 +99,7 @@ impl Write {
             versioning,
             lock,
             rewrite,
+            late,
         })
     }
 

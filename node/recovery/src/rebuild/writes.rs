@@ -2,7 +2,8 @@
 //!
 //! Writes are ordered by incarnation and by the read index at which their request began. A write commits at a higher
 //! index than it began at, and any write that begins after that commit reads at least that index, so it sorts later
-//! regardless of clocks. Only the order of overlapping writes is a guess. `forks` has the rule for two histories.
+//! regardless of clocks. Only the order of overlapping writes is a guess. `forks` has the rule for two histories,
+//! and `late_replicas` that for replicated versions that have arrived out of order.
 //!
 //! A write that is not recovered gets no row. It stays in quarantine, so accepting the rebuild does not delete it.
 
@@ -24,7 +25,7 @@ use super::inspect::open_footer;
 use super::scan::Scan;
 use super::shards::{self, FoundBlob};
 use super::write::{Slot, Write, describe, frame_of};
-use super::{RebuildError, rewrites};
+use super::{RebuildError, late_replicas, rewrites};
 
 /// The blobs of one body seen so far.
 struct Body {
@@ -38,6 +39,8 @@ struct Walk<'a> {
     draft: &'a mut Draft,
     /// The writes of the current slot, oldest first.
     pending: Vec<Write>,
+    /// The late replicas of the current slot that have yet to get their place in `pending`.
+    late: Vec<Write>,
     /// The newest Object Lock configuration in the footers of each bucket.
     locks: BTreeMap<BucketId, (Rank, BucketLock)>,
     /// The versioning state to leave each bucket in, and the rank of the write that it dates from.
@@ -53,6 +56,7 @@ pub(super) fn adopt_all(scan: &Scan<'_>, draft: &mut Draft) -> Result<(), Rebuil
         scan,
         draft,
         pending: Vec::new(),
+        late: Vec::new(),
         locks: BTreeMap::new(),
         versioning: BTreeMap::new(),
     };
@@ -127,7 +131,11 @@ impl Walk<'_> {
             let finding = write.finding("it is the conversion of a version that was deleted or overwritten");
             return self.draft.note(FindingKind::Skipped, finding);
         }
-        if let Some(rival) = self.scan.backup.rival(&write.slot, order, &self.draft.view())?
+        let competing = late_replicas::order_against_backup(&write, self.scan.backup.incarnation);
+        if let Some(rival) = self
+            .scan
+            .backup
+            .rival(&write.slot, &competing, &self.draft.view())?
             && !rival.write.is_some_and(|rival| skip.contains(&rival))
         {
             let rival = rival
@@ -136,11 +144,32 @@ impl Walk<'_> {
             let detail = format!("by {rival} of the backup, which was committed after this began");
             return self.draft.note(FindingKind::Superseded, write.finding(detail));
         }
-        if self.pending.last().is_some_and(|last| last.slot != write.slot)
-            || self.pending.len() == PENDING_WRITES
-        {
+        self.enqueue(write)
+    }
+
+    /// Adds a write to those of its slot, after adopting those of the previous slot.
+    fn enqueue(&mut self, write: Write) -> Result<(), RebuildError> {
+        let previous = self.pending.last().or(self.late.last());
+        if previous.is_some_and(|previous| previous.slot != write.slot) || self.late.len() == PENDING_WRITES {
             self.adopt_pending()?;
         }
+        if write.late.is_some() {
+            self.late.push(write);
+            return Ok(());
+        }
+        if self.pending.len() == PENDING_WRITES {
+            // The late replicas above all of these writes may belong above later ones too.
+            let mut writes = self.take_pending();
+            let on_top = writes
+                .iter()
+                .rev()
+                .take_while(|write| write.late.is_some())
+                .count();
+            self.late = writes.split_off(writes.len() - on_top);
+            self.adopt_in_order(writes)?;
+        }
+        let forks = &self.scan.backup.forks;
+        let order = &write.last.facts().order;
         let later = self
             .pending
             .iter()
@@ -153,8 +182,21 @@ impl Walk<'_> {
         Ok(())
     }
 
+    /// The pending writes with the late replicas in their places, oldest first.
+    fn take_pending(&mut self) -> Vec<Write> {
+        let mut writes = std::mem::take(&mut self.pending);
+        let late = std::mem::take(&mut self.late);
+        late_replicas::insert(&mut writes, late, &self.scan.backup.forks);
+        writes
+    }
+
     fn adopt_pending(&mut self) -> Result<(), RebuildError> {
-        let mut writes = std::mem::take(&mut self.pending).into_iter();
+        let writes = self.take_pending();
+        self.adopt_in_order(writes)
+    }
+
+    fn adopt_in_order(&mut self, writes: Vec<Write>) -> Result<(), RebuildError> {
+        let mut writes = writes.into_iter();
         let Some(mut earlier) = writes.next() else {
             return Ok(());
         };

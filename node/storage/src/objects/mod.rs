@@ -58,6 +58,6 @@ pub(crate) use transfers::lost_copies::is_lost;
 pub(crate) use transfers::store_backoff::with_backoff;
 pub(crate) use transfers::superseded;
 pub(crate) use transfers::take_over::TakenOver;
-pub use writes::footer::{Rewrite, WriteFacts};
+pub use writes::footer::{LatePlace, Rewrite, WriteFacts};
 
 pub use transfers::verify::{Comparison, Verifier, retried};

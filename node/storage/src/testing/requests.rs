@@ -8,15 +8,18 @@ use api_s3::port::{
     WriteConditions,
 };
 use bytes::Bytes;
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use raft_types::commands::{AddReplica, ExpireTarget, SetClass};
 use raft_types::named_key::{Grantee, KeyName};
-use raft_types::records::{BlobRecord, BucketRecord, Content, Replica, ReplicaState, StorageClass};
+use raft_types::records::{
+    BlobRecord, BucketRecord, Content, ObjectRecord, Replica, ReplicaState, StorageClass,
+};
 use raft_types::{BlobId, BucketId, Command, Outcome, PhysicalKey};
 
 use super::world::caller_named;
 use super::{TestBody, World};
-use crate::objects::{Gateway, ObjectBody};
+use crate::objects::{Gateway, ObjectBody, StoredBody};
+use crate::pace::Throttle;
 
 /// The bucket of every world.
 const BUCKET: &str = "bucket";
@@ -288,6 +291,39 @@ impl World {
             .gateway
             .delete_versions(view, self.caller(), bucket(), vec![request.into()]);
         results.await?.remove(0)
+    }
+
+    /// Deletes a version permanently.
+    pub async fn delete_version(&self, key: &str, object: &ObjectRecord) {
+        let (id, _) = bucket_row(&self.metadata.local());
+        let public = raft_machine::public_ids::of(&self.metadata.local(), id, object.version).unwrap();
+        let request = api_s3::port::DeleteVersion {
+            object: DeleteObject {
+                bucket: bucket(),
+                key: key_of(key),
+                conditions: WriteConditions::default(),
+            },
+            version: Some(api_s3::port::VersionId::new(&public.to_string())),
+        };
+        let view = self.view().await;
+        let results = self
+            .gateway
+            .delete_versions(view, self.caller(), bucket(), vec![request]);
+        results.await.unwrap().remove(0).unwrap();
+    }
+
+    /// Stores a version's first body again, as a conversion does.
+    pub async fn rewrite(&self, key: &str, object: &ObjectRecord) {
+        let (bucket, _) = bucket_row(&self.metadata.local());
+        let key: raft_types::ObjectKey = key.parse().unwrap();
+        let body = StoredBody::all_of(&self.metadata.local(), object)
+            .unwrap()
+            .remove(0);
+        let unthrottled: Throttle = Box::new(|_| std::future::ready(()).boxed());
+        let replaced = self
+            .gateway
+            .rewrite((bucket, &key, object), body, self.master.is_some(), unthrottled);
+        assert!(Box::pin(replaced).await.unwrap());
     }
 
     pub async fn set_versioning(&self, versioning: Versioning) {

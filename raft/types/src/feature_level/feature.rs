@@ -167,6 +167,8 @@ features! {
     PrimaryTerms since 11: "a standby that hears from two primaries stops claiming to be complete",
     /// The leader stores the events of each backend until `notifications.endpoints` have received them.
     BackendEvents since 11: "the events `backend.circuit.opened`, `backend.circuit.closed` and `backend.capacity.warning`",
+    /// The footers of a late replica record its place among the versions of its key.
+    LateReplicaOrder since 11: "a rebuild keeps a late replica above older versions",
     /// The leader drops undelivered events, instead of the state machine at a fixed size.
     EventBacklog since 11: "undelivered events are kept up to a configurable limit, by default 1 GiB",
 }

@@ -6,6 +6,7 @@ mod events;
 mod faults;
 mod history;
 mod keyrings;
+mod late_replicas;
 mod named_keys;
 mod removal;
 mod replication;

@@ -9,7 +9,7 @@ use raft_types::{BucketId, ClusterId, MillisUtc, VersionId};
 
 use super::*;
 
-const BUCKET: BucketId = BucketId(1);
+pub(super) const BUCKET: BucketId = BucketId(1);
 
 pub(super) async fn execute(world: &World, command: Command) {
     assert_eq!(world.metadata.execute(command).await, Ok(Outcome::Done));
@@ -19,6 +19,18 @@ pub(super) async fn demote(site: &Site) {
     site.old.set_versioning(api_s3::port::Versioning::Enabled).await;
     let demote = ReplicationChange::Demote(site.old.caller().user().parse().unwrap());
     execute(&site.old, Command::replication(BUCKET, demote)).await;
+}
+
+pub(super) fn replica_of(origin: Origin) -> Replica {
+    Replica {
+        origin,
+        modified: origin.time,
+        revisions: Revisions::default(),
+        etag: None,
+        is_null: false,
+        replaces_lost: false,
+        expired: None,
+    }
 }
 
 pub(super) async fn put_documents(world: &World, text: &str) {
@@ -44,15 +56,7 @@ async fn a_late_replica_stays_beneath() {
             cluster: ClusterId([9; 16]),
             version: VersionId::from_bytes([9; 16]),
         };
-        let replica = Replica {
-            origin,
-            modified: origin.time,
-            revisions: Revisions::default(),
-            etag: None,
-            is_null: false,
-            replaces_lost: false,
-            expired: None,
-        };
+        let replica = replica_of(origin);
         site.old
             .put_replica("a", &bytes(seed, LENGTH), replica)
             .await

@@ -461,6 +461,13 @@ fn with_standby_a_lost_version_holds_up_no_later_one() {
 }
 
 #[test]
+fn with_standby_a_rebuild_keeps_a_returned_version_in_place() {
+    let steps = "roll_back_and_restore:24389 delete_version:60058 fail_over_and_back:9519 \
+        rebuild_without_backup:23057";
+    History::parse(89_137_090_975_363, steps).check_reaching(&[Event::FailedBack]);
+}
+
+#[test]
 fn with_standby_recoveries_leave_nothing_unsent() {
     for recovery in [
         "restore_earlier",

@@ -14,6 +14,7 @@ use super::customer_key::Layered;
 use crate::objects::errors::{execute_failed, read_failed, state_fault, unexpected};
 use crate::objects::gateway::Gateway;
 use crate::objects::reads::body::{decoding_memory, source_memory};
+use crate::objects::sites::late;
 use crate::objects::translate;
 use crate::objects::writes::copy_source::{ReadFailure, copy_source};
 use crate::objects::writes::footer::WriteFacts;
@@ -245,8 +246,16 @@ impl Gateway {
         let index = self.parts.metadata.applied_index();
         let is_removed =
             history::removed_version(&self.parts.metadata.local(), bucket, key, object.version)?.is_some();
+        let place = late::place(
+            &self.parts.metadata.local(),
+            bucket,
+            key,
+            object.version,
+            object.modified,
+        )?;
         let headers =
-            WriteFacts::of_rewrite(object, record, part.is_some(), index, replaces, is_removed).entries();
+            WriteFacts::of_rewrite(object, record, part.is_some(), index, replaces, is_removed, place)
+                .entries();
         let user_metadata = translate::port_metadata(None, &object.metadata).user;
         // The copy of external content is ordered after its import.
         let read_index = object.version.index.saturating_sub(replaces.is_some().into());

@@ -6,16 +6,15 @@ use std::sync::Weak;
 use api_s3::documents::{self, Permission};
 use api_s3::port::{BucketName, Caller, Error, Intent};
 use api_s3::s3::ErrorCode;
-use raft_machine::queries::{self, Lookup};
-use raft_machine::{Fault, ReadTables, pair, public_ids, replication};
-use raft_types::commands::{ObjectChange, OrderStamp, TagSet};
+use raft_machine::{Fault, ReadTables, pair, public_ids, queries, replication};
+use raft_types::commands::{ObjectChange, TagSet};
 use raft_types::pair::{PairState, SITE_USER};
 use raft_types::records::{VersionEntry, VersionName};
 use raft_types::replication::{
     PeerCheck, PeerMarker, PeerRequest, PeerResponse, PeerSite, Replica, ReplicaAttributes, ReplicaWrite,
     ReplicatedContent, ReplicationChange, Revisions, Role, SiteRecord,
 };
-use raft_types::{BucketId, Command, Feature, IncarnationCounter, MillisUtc, ObjectKey, Outcome, Rejection};
+use raft_types::{BucketId, Command, Feature, MillisUtc, ObjectKey, Outcome, Rejection};
 
 use super::peer_checks;
 use crate::metadata::RequestView;
@@ -109,29 +108,6 @@ pub(crate) fn check_client_write(tables: &impl ReadTables, guarded: &Guarded) ->
         return Err(refusal(Rejection::Standby));
     }
     Ok(())
-}
-
-/// The stamp for the footers of a late replica. It precedes all other writes, so a rebuild does not put it on top.
-pub(crate) fn late_order(
-    tables: &impl ReadTables,
-    caller: &Caller,
-    bucket: BucketId,
-    key: &ObjectKey,
-) -> Result<Option<OrderStamp>, Error> {
-    let Some(replica) = &caller.context().replica else {
-        return Ok(None);
-    };
-    let (version, modified) = match queries::lookup(tables, bucket, key, None).map_err(state_fault)? {
-        Lookup::Object(object) => (object.version, object.modified),
-        Lookup::DeleteMarker(marker) => (marker.version, marker.modified),
-        Lookup::Nothing => return Ok(None),
-    };
-    let newest = replication::tracked(tables, bucket, version, modified).map_err(state_fault)?;
-    Ok((newest.rank() > replica.rank()).then_some(OrderStamp {
-        incarnation: IncarnationCounter(1),
-        read_index: 0,
-        time: replica.origin.time,
-    }))
 }
 
 /// Turns the commit of a new version into that of a replica, if the request is a replicated write.

@@ -12,9 +12,9 @@ use raft_types::{Command, ETag as StateETag, Outcome, PartNumber};
 use super::open::OpenUpload;
 use crate::metadata::RequestView;
 use crate::objects::encryption::customer_key::{self, Layered};
-use crate::objects::errors::{execute_failed, rejected, unexpected};
+use crate::objects::errors::{execute_failed, rejected, state_fault, unexpected};
 use crate::objects::gateway::Gateway;
-use crate::objects::sites::standby;
+use crate::objects::sites::late::late_write;
 use crate::objects::translate;
 use crate::objects::writes::attributes::check_algorithm;
 use crate::objects::writes::copy_restart::CopyWrite;
@@ -132,11 +132,11 @@ impl PartRequest {
         gateway.check_bucket_quota(tables, caller, &upload.bucket, None, self.length)?;
 
         let route = gateway.place(tables, &upload.bucket, upload.record.placement, self.length)?;
-        let late_order = standby::late_order(tables, caller, upload.bucket.id, &upload.target.key)?;
+        let late = late_write(tables, caller, upload.bucket.id, &upload.target.key).map_err(state_fault)?;
         Ok(AcceptedPart {
             upload,
             route,
-            late_order,
+            late_order: late.map(|late| late.order),
             kms,
         })
     }
@@ -172,6 +172,7 @@ impl PartRequest {
             versioning: Versioning::Off,
             lock: bucket.record.lock,
             rewrite: None,
+            late: None,
         };
         ClientWrite {
             gateway: &self.gateway,

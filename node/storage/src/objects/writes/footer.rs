@@ -7,7 +7,7 @@ use raft_types::checksum::Checksum;
 use raft_types::records::{
     BucketLock, BucketRecord, CustomerKeyCheck, ObjectAttributes, ObjectRecord, SystemHeaders, Versioning,
 };
-use raft_types::{BlobId, ETag, PrincipalName, Record, limits};
+use raft_types::{BlobId, ETag, MillisUtc, PrincipalName, Record, VersionId, limits};
 
 const VERSIONING: &str = "x-holdfast-versioning";
 const CUSTOMER_KEY: &str = "x-holdfast-customer-key";
@@ -20,6 +20,9 @@ const REPLACES: &str = "x-holdfast-replaces";
 const REMOVED: &str = "x-holdfast-removed";
 const ETAG: &str = "x-holdfast-etag";
 const CHECKSUM: &str = "x-holdfast-checksum";
+const LATE: &str = "x-holdfast-late";
+const NEWER_BLOB: &str = "x-holdfast-newer-blob";
+const NEWER_TIME: &str = "x-holdfast-newer-time";
 
 type Entries = [(String, String)];
 
@@ -33,6 +36,18 @@ pub struct WriteFacts {
     /// The bucket's Object Lock configuration.
     pub lock: Option<BucketLock>,
     pub rewrite: Option<Rewrite>,
+    pub late: Option<LatePlace>,
+}
+
+/// The place of a late replica: a replicated version that has arrived after a newer version of its key.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct LatePlace {
+    /// Its id, from [`VersionId::beneath`]. A PUT records the id that it would have got when it began.
+    pub version: VersionId,
+    /// The first blob of the next newer version, if that is stored as one body.
+    pub newer_blob: Option<BlobId>,
+    /// The earliest date of a newer version.
+    pub newer_time: MillisUtc,
 }
 
 /// Marks blobs that store an existing version or part again.
@@ -57,6 +72,7 @@ impl WriteFacts {
         index: u64,
         replaces: Option<BlobId>,
         is_removed: bool,
+        late: Option<LatePlace>,
     ) -> Self {
         let ObjectRecord {
             is_null,
@@ -94,6 +110,7 @@ impl WriteFacts {
                 // A live copy may share a part.
                 is_removed: is_removed && !is_part,
             }),
+            late: late.filter(|_| !is_part),
         }
     }
 
@@ -105,6 +122,7 @@ impl WriteFacts {
             versioning,
             lock,
             rewrite,
+            late,
         } = self;
         let mut attributes = headers.attributes.take().unwrap_or_default();
         // In an entry of its own, which release 0.2.0 reads too.
@@ -140,6 +158,18 @@ impl WriteFacts {
                 (CHECKSUM, checksum.as_ref().map(encode)),
             ]);
         }
+        if let Some(LatePlace {
+            version,
+            newer_blob,
+            newer_time,
+        }) = late
+        {
+            entries.extend([
+                (LATE, Some(version.to_string())),
+                (NEWER_BLOB, newer_blob.map(|blob| blob.to_string())),
+                (NEWER_TIME, Some(newer_time.0.to_string())),
+            ]);
+        }
         http_headers(headers).chain(present(entries)).collect()
     }
 
@@ -151,6 +181,11 @@ impl WriteFacts {
             checksum: decode(entries, CHECKSUM),
             is_removed: parse(entries, REMOVED).unwrap_or(false),
         });
+        let late = parse(entries, LATE).map(|version| LatePlace {
+            version,
+            newer_blob: parse(entries, NEWER_BLOB),
+            newer_time: MillisUtc(parse(entries, NEWER_TIME).unwrap_or(0)),
+        });
         Self {
             headers: headers_of_footer(entries),
             storage_class: parse(entries, STORAGE_CLASS),
@@ -158,6 +193,7 @@ impl WriteFacts {
             versioning: versioning_of_footer(entries),
             lock: decode(entries, LOCK),
             rewrite,
+            late,
         }
     }
 }

@@ -30,6 +30,7 @@ use crate::objects::errors::{
 };
 use crate::objects::gateway::Gateway;
 use crate::objects::permissions::access::UsableBucket;
+use crate::objects::sites::late::{LateWrite, late_write};
 use crate::objects::sites::standby;
 use crate::objects::translate;
 use crate::replicas::{BodyFacts, WriteRoute, WrittenBody};
@@ -71,8 +72,7 @@ struct Target {
     bucket: UsableBucket,
     key: ObjectKey,
     class: ChosenClass,
-    /// The order for the footer of a replicated version that arrives after a newer one.
-    late_order: Option<OrderStamp>,
+    late: Option<Box<LateWrite>>,
     reports_copy: bool,
 }
 
@@ -188,13 +188,13 @@ impl Put {
 
         let reports_copy = feed::reports_copy(tables, caller, bucket.id)?;
         check_algorithm(tables, self.declared_checksum)?;
-        let late_order = standby::late_order(tables, caller, bucket.id, &key)?;
+        let late = late_write(tables, caller, bucket.id, &key).map_err(state_fault)?;
         Ok(AcceptedPut {
             target: Target {
                 bucket,
                 key,
                 class,
-                late_order,
+                late,
                 reports_copy,
             },
             route,
@@ -211,6 +211,7 @@ impl Put {
         source_memory: u64,
     ) -> ClientWrite<'a> {
         let record = &target.bucket.record;
+        let late = target.late.as_deref();
         let facts = WriteFacts {
             headers: version.headers.clone().unwrap_or_default(),
             storage_class: target.class.label.clone(),
@@ -218,6 +219,7 @@ impl Put {
             versioning: record.versioning,
             lock: record.lock,
             rewrite: None,
+            late: late.and_then(|late| late.place),
         };
         ClientWrite {
             gateway: &self.gateway,
@@ -229,7 +231,7 @@ impl Put {
                 upload: None,
                 headers: facts.entries(),
                 user_metadata: self.request.metadata.user.clone(),
-                order: target.late_order.unwrap_or(version.order),
+                order: late.map_or(version.order, |late| late.order),
                 computed: None,
                 source_memory,
             },
