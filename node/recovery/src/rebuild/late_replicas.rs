@@ -1,9 +1,9 @@
 //! Puts late replicas between the other writes of their key.
 //!
 //! A late replica has an id directly beneath the log entry of the next newer version. The other footers record only
-//! where their writes began, so an order stamp cannot express that place. Its footer names the newer version instead,
-//! and it goes before the first write that is known to be newer. A wrong guess by time puts it too low, where it hides
-//! no newer version.
+//! where their writes began, so an order stamp cannot express that place. Its footer names that version and the current
+//! one instead, and it goes before the first write that is known to be newer. A wrong guess by time puts it too low,
+//! where it hides no newer version.
 
 use node_crypto::footer::Order;
 use node_storage::objects::LatePlace;
@@ -66,6 +66,6 @@ fn is_newer(other: &Write, place: LatePlace, forks: &Forks) -> bool {
     let is_ordered_by_time =
         incarnation < id.incarnation || (incarnation == id.incarnation && forks.contains(incarnation.0));
     began_later
-        || place.newer_blob == Some(other.id())
+        || [place.newer_blob, place.current_blob].contains(&Some(other.id()))
         || (is_ordered_by_time && other.order.time >= place.newer_time)
 }

@@ -79,8 +79,13 @@ async fn between_overlapping_puts() -> Site {
     advance_log().await;
     older.await.unwrap();
     newer.await.unwrap();
-    demote(&site).await;
+    receive_above_oldest(&site).await;
+    site
+}
 
+/// Receives a version that the other site has written directly after the oldest local one.
+async fn receive_above_oldest(site: &Site) {
+    demote(site).await;
     let older = versions(&site.old).remove(0);
     let origin = Origin {
         time: older.modified,
@@ -96,7 +101,6 @@ async fn between_overlapping_puts() -> Site {
         .await
         .unwrap();
     assert_eq!(late_positions(&site.old), [1]);
-    site
 }
 
 #[tokio::test]
@@ -146,6 +150,35 @@ async fn several_late_replicas_keep_their_order() {
 async fn late_replica_returns_between_overlapping_puts() {
     let site = Box::pin(between_overlapping_puts()).await;
     rebuild_in_same_order(site).await.shutdown().await;
+}
+
+#[tokio::test]
+async fn late_replica_stays_beneath_a_put_that_overlapped_a_delete() {
+    let site = Site::new(Options::default()).await;
+    site.old.set_versioning(api_s3::port::Versioning::Enabled).await;
+    site.put(KEY, 1).await;
+    let current = site.slow_put(KEY, 3, WriteConditions::default()).await;
+    site.old.set_versioning(api_s3::port::Versioning::Enabled).await;
+    site.old.delete(KEY).await.unwrap();
+    current.await.unwrap();
+    receive_above_oldest(&site).await;
+    let world = site.rebuild().await;
+    assert_holds(&world, KEY, 3).await;
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn late_replica_returns_above_a_version_that_was_copied_over_it() {
+    let site = Site::new(Options::default()).await;
+    site.old.set_versioning(api_s3::port::Versioning::Enabled).await;
+    site.put(KEY, 1).await;
+    site.old.copy_object(KEY, KEY).await;
+    receive_above_oldest(&site).await;
+    let before = etags(&site.old);
+    // A copy by reference has no footer.
+    let world = site.rebuild().await;
+    assert_eq!(etags(&world), before[..2]);
+    world.shutdown().await;
 }
 
 #[tokio::test]

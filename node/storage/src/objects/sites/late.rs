@@ -8,11 +8,35 @@ use raft_types::{BlobId, BucketId, Feature, IncarnationCounter, MillisUtc, Objec
 
 use crate::objects::writes::footer::LatePlace;
 
+/// Older versions that are searched for the source of a copy.
+const MAX_SEARCHED: usize = 1000;
+
 /// A replicated write that arrives after a newer version of its key.
 pub(crate) struct LateWrite {
-    /// It precedes all other writes, so a rebuild that knows no place does not put the write on top.
     pub(crate) order: OrderStamp,
     pub(crate) place: Option<LatePlace>,
+}
+
+/// The stamp for the footers of a late replica. It precedes all other writes, so a rebuild that knows no place does not
+/// put it on top.
+pub(crate) fn late_order(
+    tables: &impl ReadTables,
+    caller: &Caller,
+    bucket: BucketId,
+    key: &ObjectKey,
+) -> Result<Option<OrderStamp>, Fault> {
+    let Some(replica) = &caller.context().replica else {
+        return Ok(None);
+    };
+    let Some(newest) = replication::named_entry(tables, bucket, key, None)? else {
+        return Ok(None);
+    };
+    let newest = replication::tracked(tables, bucket, newest.version(), newest.modified())?;
+    Ok((newest.rank() > replica.rank()).then_some(OrderStamp {
+        incarnation: IncarnationCounter(1),
+        read_index: 0,
+        time: replica.origin.time,
+    }))
 }
 
 /// `None` unless the request is a late replica.
@@ -22,15 +46,10 @@ pub(crate) fn late_write(
     bucket: BucketId,
     key: &ObjectKey,
 ) -> Result<Option<Box<LateWrite>>, Fault> {
-    let Some(replica) = &caller.context().replica else {
+    let order = late_order(tables, caller, bucket, key)?;
+    let Some((order, replica)) = order.zip(caller.context().replica.as_deref()) else {
         return Ok(None);
     };
-    let Some(newest) = replication::named_entry(tables, bucket, key, None)? else {
-        return Ok(None);
-    };
-    if replication::tracked(tables, bucket, newest.version(), newest.modified())?.rank() <= replica.rank() {
-        return Ok(None);
-    }
     // The commit takes this number or a later one, and any write that begins after the commit sees that.
     let site = replication::site(tables, bucket)?.unwrap_or_default();
     let number = site.late_versions.saturating_add(1);
@@ -38,11 +57,6 @@ pub(crate) fn late_write(
     let place = match newer.and_then(|newer| newer.beneath(number)) {
         Some(version) => place(tables, bucket, key, version, replica.modified)?,
         None => None,
-    };
-    let order = OrderStamp {
-        incarnation: IncarnationCounter(1),
-        read_index: 0,
-        time: replica.origin.time,
     };
     Ok(Some(Box::new(LateWrite { order, place })))
 }
@@ -61,8 +75,14 @@ pub(crate) fn place(
     let mut place = LatePlace {
         version,
         newer_blob: None,
+        current_blob: None,
         newer_time: modified.plus_millis(1),
     };
+    if let Some(current) = queries::current(tables, bucket, key)?
+        && current.version > version
+    {
+        place.current_blob = newer_blob(tables, bucket, key, version, &current)?;
+    }
     // Unless it was deleted, the next newer version is the key's oldest one in the next log entry.
     let next_entry = VersionId {
         index: version.index.saturating_add(1),
@@ -79,11 +99,36 @@ pub(crate) fn place(
         bound = newer.version();
         place.newer_time = newer.modified();
         place.newer_blob = match &newer {
-            VersionEntry::Object(object) => first_blob(object),
+            VersionEntry::Object(object) => newer_blob(tables, bucket, key, version, object)?,
             VersionEntry::DeleteMarker(_) => None,
         };
     }
     Ok(Some(place))
+}
+
+/// The blob that identifies the write of `newer`. A copy of a version beneath `late` has none, because it shares that
+/// version's blobs.
+fn newer_blob(
+    tables: &impl ReadTables,
+    bucket: BucketId,
+    key: &ObjectKey,
+    late: VersionId,
+    newer: &ObjectRecord,
+) -> Result<Option<BlobId>, Fault> {
+    let Some(blob) = first_blob(newer) else {
+        return Ok(None);
+    };
+    if queries::blob(tables, blob)?.is_some_and(|row| row.references > 1) {
+        let mut bound = late;
+        for _ in 0..MAX_SEARCHED {
+            match replication::entry_before(tables, bucket, key, bound)? {
+                Some(VersionEntry::Object(older)) if first_blob(&older) == Some(blob) => return Ok(None),
+                Some(older) => bound = older.version(),
+                None => break,
+            }
+        }
+    }
+    Ok(Some(blob))
 }
 
 fn first_blob(object: &ObjectRecord) -> Option<BlobId> {

@@ -14,7 +14,7 @@ use crate::metadata::RequestView;
 use crate::objects::encryption::customer_key::{self, Layered};
 use crate::objects::errors::{execute_failed, rejected, state_fault, unexpected};
 use crate::objects::gateway::Gateway;
-use crate::objects::sites::late::late_write;
+use crate::objects::sites::late;
 use crate::objects::translate;
 use crate::objects::writes::attributes::check_algorithm;
 use crate::objects::writes::copy_restart::CopyWrite;
@@ -132,11 +132,12 @@ impl PartRequest {
         gateway.check_bucket_quota(tables, caller, &upload.bucket, None, self.length)?;
 
         let route = gateway.place(tables, &upload.bucket, upload.record.placement, self.length)?;
-        let late = late_write(tables, caller, upload.bucket.id, &upload.target.key).map_err(state_fault)?;
+        let late_order =
+            late::late_order(tables, caller, upload.bucket.id, &upload.target.key).map_err(state_fault)?;
         Ok(AcceptedPart {
             upload,
             route,
-            late_order: late.map(|late| late.order),
+            late_order,
             kms,
         })
     }

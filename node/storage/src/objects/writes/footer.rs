@@ -22,6 +22,7 @@ const ETAG: &str = "x-holdfast-etag";
 const CHECKSUM: &str = "x-holdfast-checksum";
 const LATE: &str = "x-holdfast-late";
 const NEWER_BLOB: &str = "x-holdfast-newer-blob";
+const CURRENT_BLOB: &str = "x-holdfast-current-blob";
 const NEWER_TIME: &str = "x-holdfast-newer-time";
 
 type Entries = [(String, String)];
@@ -46,6 +47,8 @@ pub struct LatePlace {
     pub version: VersionId,
     /// The first blob of the next newer version, if that is stored as one body.
     pub newer_blob: Option<BlobId>,
+    /// The same for the current version, whose write may have begun before the next newer one was committed.
+    pub current_blob: Option<BlobId>,
     /// The earliest date of a newer version.
     pub newer_time: MillisUtc,
 }
@@ -161,12 +164,14 @@ impl WriteFacts {
         if let Some(LatePlace {
             version,
             newer_blob,
+            current_blob,
             newer_time,
         }) = late
         {
             entries.extend([
                 (LATE, Some(version.to_string())),
                 (NEWER_BLOB, newer_blob.map(|blob| blob.to_string())),
+                (CURRENT_BLOB, current_blob.map(|blob| blob.to_string())),
                 (NEWER_TIME, Some(newer_time.0.to_string())),
             ]);
         }
@@ -184,6 +189,7 @@ impl WriteFacts {
         let late = parse(entries, LATE).map(|version| LatePlace {
             version,
             newer_blob: parse(entries, NEWER_BLOB),
+            current_blob: parse(entries, CURRENT_BLOB),
             newer_time: MillisUtc(parse(entries, NEWER_TIME).unwrap_or(0)),
         });
         Self {
