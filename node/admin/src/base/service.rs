@@ -16,7 +16,7 @@ use raft::{Member, Overview, Report, View};
 use raft_machine::{ReadTables, queries};
 use raft_types::records::{BackendRecord, Identity, NodeRecord};
 use raft_types::{BackendId, BackendName, Feature, NodeId};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::base::census::CensusReader;
@@ -92,18 +92,29 @@ pub(crate) struct ReceivedReport {
     pub(crate) leader_applied: u64,
 }
 
+fn query_panicked() -> Error {
+    Error::Internal("the metadata query panicked".to_owned())
+}
+
 impl AdminService {
     /// Runs a query after a read barrier, so that it sees every acknowledged write.
     pub(crate) async fn query<R: Send + 'static>(
         &self,
         question: impl FnOnce(&View) -> Result<R, Error> + Send + 'static,
     ) -> Result<R, Error> {
+        let (reply, answer) = oneshot::channel();
+        self.run_query(Box::new(move |view| drop(reply.send(question(view)))))
+            .await?;
+        answer.await.map_err(|_| query_panicked())?
+    }
+
+    /// Not generic, because each type of task makes the compiler instantiate hundreds of tokio's functions.
+    async fn run_query(&self, question: Box<dyn FnOnce(&View) + Send>) -> Result<(), Error> {
         let view = self.metadata.view(self.metadata.barrier()).await;
         let view = view.map_err(|_| no_leader())?;
         let answered = raft_time::spawn_blocking(move || question(view.tables()));
         match timeout(LONGEST_QUERY, answered).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(Error::Internal("the metadata query panicked".to_owned())),
+            Ok(result) => result.map_err(|_| query_panicked()),
             Err(_) => Err(Error::Unavailable(format!(
                 "this node's metadata disk did not respond within {LONGEST_QUERY:?}"
             ))),
