@@ -2,6 +2,8 @@
 
 mod rights;
 
+use std::io::{Cursor, read_to_string};
+
 use cluster_tests::admin::admin_at;
 use cluster_tests::node::{ACCESS_KEY, SECRET_KEY};
 use cluster_tests::{Answer, Client, Node, NodeConfig, Rng};
@@ -10,6 +12,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
+use zip::ZipArchive;
 
 use crate::operations::telemetry::logged;
 
@@ -208,11 +211,15 @@ async fn previews_and_admin_reads_are_logged() {
 async fn a_zip_names_the_denied_object() {
     let (node, ui) = start().await;
     deny_on_b(&node, "s3:GetObject").await;
-    let zip = ui.get("zip", &[]).await;
-    // Contents are compressed. The name of an entry follows a zero byte of its header.
-    assert!(!zip.text().contains("\0f/b"));
-    let end_record = "PK\x05\x06";
-    assert_shows(zip, 200, &["\0f/c", "\0NOT-INCLUDED.txt", end_record]);
+    let response = ui.get("zip", &[]).await.expect(200);
+    let mut archive = ZipArchive::new(Cursor::new(&response.body[..])).unwrap();
+    assert_eq!(archive.len(), 3);
+    let mut content = |name: &str| read_to_string(archive.by_name(name).unwrap()).unwrap();
+    assert_eq!(content("f/a"), "content a");
+    assert_eq!(content("f/c"), "content c");
+    let omissions = content("NOT-INCLUDED.txt");
+    assert!(omissions.starts_with("\"f/b\": "), "{omissions}");
+    assert!(!omissions.contains("content b"), "{omissions}");
     assert_logged(&node, "GetObject", "f/b", 403).await;
     assert_logged(&node, "GetObject", "f/c", 200).await;
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::{self, Cursor};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
@@ -418,18 +419,29 @@ impl Server {
             .await
             .map_err(|error| format!("{error:?}"))?;
         let (head, body) = response.into_parts();
+        let content_type = head.headers.get("content-type");
         // An event stream has no end.
-        if head
-            .headers
-            .get("content-type")
-            .is_some_and(|kind| kind == "text/event-stream")
-        {
+        if content_type.is_some_and(|kind| kind == "text/event-stream") {
             return Ok(Response::from_parts(head, String::new()));
         }
         let body = body.collect().await.map_err(|error| format!("{error:?}"))?;
+        let mut body = body.to_bytes();
+        if content_type.is_some_and(|kind| kind == "application/zip") {
+            body = unzip(&body).map_err(|error| format!("{error:?}"))?;
+        }
         Ok(Response::from_parts(
             head,
-            String::from_utf8_lossy(&body.to_bytes()).into_owned(),
+            String::from_utf8_lossy(&body).into_owned(),
         ))
     }
+}
+
+/// The contents of all entries, one after the other.
+fn unzip(file: &[u8]) -> zip::result::ZipResult<Bytes> {
+    let mut archive = zip::ZipArchive::new(Cursor::new(file))?;
+    let mut contents = Vec::<u8>::new();
+    for index in 0..archive.len() {
+        io::copy(&mut archive.by_index(index)?, &mut contents)?;
+    }
+    Ok(contents.into())
 }

@@ -483,8 +483,7 @@ rows:
     fallback: GetObject
     shows: exists
     facts: {Prefix: f/a, Delimiter: /, MaxKeys: 1}
-  # The content of a ZIP entry is compressed. Its name follows a zero byte of its header.
-  - {name: ui/zip, request: "GET /ui/zip?bucket=$BUCKET&prefix=f", needs: [GetObject], shows: "\0f/a"}
+  - {name: ui/zip, request: "GET /ui/zip?bucket=$BUCKET&prefix=f/", needs: [GetObject], shows: secret-content}
   - {name: ui/zip, request: "GET /ui/zip?bucket=$BUCKET&prefix=f/", needs: [ListBucket], facts: &folder {Prefix: f/, MaxKeys: 1000}}
   - name: ui/browse
     request: "GET /ui/browse?bucket=$BUCKET&prefix=f/"
@@ -615,9 +614,9 @@ rows:
 
   # The console: selections
   - name: ui/zip
-    request: "GET /ui/zip?bucket=$BUCKET&item:f/a"
+    request: "GET /ui/zip?bucket=$BUCKET&prefix=f/&item:a"
     needs: [GetObject]
-    shows: "\0f/a"
+    shows: secret-content
   - name: ui/delete-selected
     request: "POST /ui/delete-selected?bucket=$BUCKET&prefix=f/&item:a"
     needs: [DeleteObject]
