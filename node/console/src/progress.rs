@@ -21,6 +21,8 @@ pub(crate) struct Progress {
     pub(crate) failed: u64,
     /// The objects that the first step found; 0 if the action does not count them.
     pub(crate) total: u64,
+    /// The objects in the latest batch; 0 before the first, and if the action has no batches.
+    pub(crate) last_batch: usize,
     /// The first failures, with their keys.
     pub(crate) reasons: String,
     /// Whether it was continued after a stop or an interruption.
@@ -40,6 +42,7 @@ impl Progress {
             done: number("done")?,
             failed: number("failed")?,
             total: number("total")?,
+            last_batch: number("last_batch")? as usize,
             reasons: form.text("reasons"),
             was_continued: form.has("continued") || form.has("was_continued"),
             status: None,
@@ -81,6 +84,7 @@ impl Progress {
             ("done", self.done.to_string()),
             ("failed", self.failed.to_string()),
             ("total", self.total.to_string()),
+            ("last_batch", self.last_batch.to_string()),
             ("reasons", self.reasons),
         ];
         next.extend(self.was_continued.then(|| ("was_continued", String::new())));

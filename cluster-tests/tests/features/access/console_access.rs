@@ -252,6 +252,17 @@ async fn a_long_move_finishes_and_counts_the_batch_of_a_failure() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_step_goes_on_with_the_last_batch_size() {
+    let (node, ui) = start().await;
+    deny_on_b(&node, "s3:DeleteObject").await;
+    node.client().put("/files/f/d", "content d").await.expect(200);
+    // One batch has all four objects. Batches of one and two would stop before `f/d`.
+    let form = "prefix=f/&to_bucket=files&to=g/&after=f/&done=100&total=104&last_batch=2";
+    let counts = "moved: 103 of 104. Failed: 1. Not tried: 0.";
+    assert_shows(ui.post("move", form).await, 403, &[counts]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_move_keeps_the_class_and_the_effective_acl() {
     let (node, ui) = start().await;
     let s3 = node.client();

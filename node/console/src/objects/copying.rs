@@ -101,15 +101,14 @@ pub(crate) async fn transfer(
     };
     let deadline = Instant::now() + STEP_TIME;
     let mut left = keys.as_slice();
-    let mut last_batch = 0;
     while !left.is_empty() {
-        if last_batch > 0 && Instant::now() >= deadline {
+        if left.len() < keys.len() && Instant::now() >= deadline {
             has_more = true;
             break;
         }
-        let limit = batch_limit(progress.done, last_batch).min(left.len());
+        let limit = batch_limit(progress.done, progress.last_batch).min(left.len());
         let results = Box::pin(transfer.batch(&left[..limit])).await?;
-        last_batch = results.len();
+        progress.last_batch = results.len();
         let mut first_failure = None;
         for (key, result) in left.iter().zip(results) {
             match result {
@@ -132,7 +131,7 @@ pub(crate) async fn transfer(
             );
             return Err(problem);
         }
-        left = &left[last_batch..];
+        left = &left[progress.last_batch..];
     }
     if has_more {
         let message = so_far(&progress);
@@ -231,7 +230,9 @@ impl Transfer<'_> {
 /// The most objects in the next batch, after `done` in all and `last_batch` in the previous one. Batches grow only with
 /// success, because the other objects of a batch go on after a failure, and most failures show at once.
 fn batch_limit(done: u64, last_batch: usize) -> usize {
-    (done as usize / 2).min(2 * last_batch).clamp(1, BATCH_OBJECTS)
+    (done as usize / 2)
+        .min(last_batch.saturating_mul(2))
+        .clamp(1, BATCH_OBJECTS)
 }
 
 /// How many of the objects with these sizes form a batch. `sizes` ends before an object that has failed its checks. Such
