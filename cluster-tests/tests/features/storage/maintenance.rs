@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cluster_tests::proxy::Link;
 use cluster_tests::{Cluster, Node, NodeConfig, Store, backend, wait};
 use futures_util::future::join_all;
 use http::Method;
@@ -104,6 +105,40 @@ async fn verify_finds_a_damaged_replica_and_a_cordon_shows_in_status() {
     assert_eq!(code, "backend-cordoned");
     admin(&cluster, 0, "backends uncordon first").expect(0);
     admin(&cluster, 0, "status").expect(0);
+    cluster.assert_no_orphans().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verify_reads_the_replicas_concurrently() {
+    let mut stores = Vec::new();
+    let mut links = Vec::new();
+    for name in ["first", "second"] {
+        let store = Store::s3(name);
+        let link = Link::open(store.address()).await;
+        stores.push(store.with("endpoint", format!("http://{}", link.address())));
+        links.push(link);
+    }
+    let cluster = Cluster::start_over(1, &[&stores[0], &stores[1]], "replication: {factor: 2}\n").await;
+    let s3 = cluster.client(0);
+    s3.put("/bucket", "").await.expect(200);
+    s3.put("/bucket/key", vec![7; LENGTH]).await.expect(200);
+    until_answer(&cluster, 0, "object verify bucket key", |replicas| {
+        replicas[1]["result"] == "sound"
+    })
+    .await;
+
+    // Neither provider responds before both have a request.
+    links.iter().for_each(Link::cut);
+    let heal = async {
+        for link in &links {
+            link.until(|counters| counters.to_target.held > 0).await;
+        }
+        links.iter().for_each(Link::heal);
+    };
+    let command = ["buckets", "object", "verify", "bucket", "key"];
+    let (output, ()) = tokio::join!(cluster.node(0).admin(&command), heal);
+    let output = output.unwrap();
+    assert_eq!(output.matches("sound").count(), 2, "{output}");
     cluster.assert_no_orphans().await;
 }
 

@@ -7,6 +7,7 @@ use api_admin::proto::{
     CordonRequest, CordonResponse, GetRebalanceRequest, Rebalance, RebalanceFlow, ReplicaVerification,
     StatObjectRequest, VerifyObjectRequest, VerifyObjectResponse,
 };
+use futures_util::future::join_all;
 use node_common::audit;
 use node_common::findings::{Code, Finding};
 use node_storage::jobs::{JobId, Progress, RebalancePlan};
@@ -24,6 +25,9 @@ use crate::base::error::Error;
 use crate::base::service::{backend_named, require};
 use crate::handlers::rebalance_flows;
 use crate::handlers::transfers::OriginalPart;
+
+/// Replicas that are verified at once. Each holds the buffers of one streamed read.
+const CONCURRENT_REPLICAS: usize = 4;
 
 #[tonic::async_trait]
 impl Placement for Administrator {
@@ -111,16 +115,22 @@ impl Placement for Administrator {
         if let Some((blob, row)) = found
             && let Some(content) = &row.content
         {
-            for replica in row
+            let replicas: Vec<_> = row
                 .replicas
                 .iter()
                 .filter(|replica| replica.state != ReplicaState::Removing)
-            {
-                let (result, detail) = match service
-                    .reader
-                    .verify(&service.keys, blob, content, replica, Depth::Full)
-                    .await
-                {
+                .collect();
+            let mut verifications = Vec::new();
+            for group in replicas.chunks(CONCURRENT_REPLICAS) {
+                let reads = group.iter().map(|replica| {
+                    service
+                        .reader
+                        .verify(&service.keys, blob, content, replica, Depth::Full)
+                });
+                verifications.extend(join_all(reads).await);
+            }
+            for (replica, verification) in replicas.into_iter().zip(verifications) {
+                let (result, detail) = match verification {
                     Verification::Sound => ("sound", String::new()),
                     Verification::Damaged(why) => ("damaged", why),
                     Verification::Unreadable(why) => ("unreadable", why),
