@@ -5,6 +5,7 @@ pub(crate) mod attributes;
 pub(crate) mod copying;
 pub(crate) mod deleting;
 pub(crate) mod destination;
+mod read_ahead;
 pub(crate) mod selection;
 pub(crate) mod share;
 pub(crate) mod uploads;

@@ -27,7 +27,7 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use node_identity::grants::CONSOLE_ADMIN;
 use node_storage::metadata::RequestView;
-use node_storage::objects::{BucketRights, Gateway, GatewayParts};
+use node_storage::objects::{BucketRights, Gateway, GatewayParts, Taken};
 use raft_trace::requester::Requester;
 use raft_types::records::AclGrant;
 
@@ -140,6 +140,14 @@ impl Store {
             return Err(Error::SlowDown { retry_after });
         }
         Ok(requester)
+    }
+
+    /// Takes spare body memory from the user's share. It never waits.
+    pub(crate) fn take_for_read_ahead(&self, bytes: u64) -> Option<Taken> {
+        self.shared
+            .parts()
+            .budget
+            .take_for_read_ahead(self.caller.user(), bytes)
     }
 
     /// Sends a request to the S3 service, which logs it.
@@ -301,6 +309,12 @@ impl Store {
 
     /// Opens at most the first `limit` bytes of an object.
     pub(crate) async fn get(&self, object: &ObjectRef, limit: u64) -> Result<Download, Error> {
+        let unopened = self.begin_get(object).await?;
+        self.open(unopened, limit).await
+    }
+
+    /// The first half of [`get`](Self::get), which reserves no memory and sends nothing to a backend.
+    pub(crate) async fn begin_get(&self, object: &ObjectRef) -> Result<UnopenedDownload, Error> {
         let mut call = self.observe(
             Operation::GetObject,
             Method::GET,
@@ -308,6 +322,16 @@ impl Store {
             Some(&object.key),
         );
         let Found { info, handle } = self.find(object).await.or_else(|error| call.finish(Err(error)))?;
+        Ok(UnopenedDownload { info, handle, call })
+    }
+
+    /// The second half of [`get`](Self::get).
+    pub(crate) async fn open(&self, unopened: UnopenedDownload, limit: u64) -> Result<Download, Error> {
+        let UnopenedDownload {
+            info,
+            handle,
+            mut call,
+        } = unopened;
         let range = ByteRange {
             offset: 0,
             length: info.size.min(limit),
@@ -382,6 +406,13 @@ impl Store {
             .map(|(mut call, result)| call.finish(result.map(drop)))
             .collect()
     }
+}
+
+/// An object that was found for a download. It is logged when dropped.
+pub(crate) struct UnopenedDownload {
+    pub(crate) info: ObjectInfo,
+    handle: <Gateway as ObjectGateway>::Handle,
+    call: ObservedCall,
 }
 
 /// An object that is being read. It is logged when dropped.

@@ -6,7 +6,8 @@ use std::io::{Cursor, read_to_string};
 
 use cluster_tests::admin::admin_at;
 use cluster_tests::node::{ACCESS_KEY, SECRET_KEY};
-use cluster_tests::{Answer, Client, Node, NodeConfig, Rng};
+use cluster_tests::proxy::Link;
+use cluster_tests::{Answer, Client, Cluster, Node, NodeConfig, Rng, Store};
 use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -222,6 +223,58 @@ async fn a_zip_names_the_denied_object() {
     assert!(!omissions.contains("content b"), "{omissions}");
     assert_logged(&node, "GetObject", "f/b", 403).await;
     assert_logged(&node, "GetObject", "f/c", 200).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_zip_reads_small_objects_ahead() {
+    let provider = Store::s3("provider");
+    let link = Link::open(provider.address()).await;
+    let provider = provider.with("endpoint", format!("http://{}", link.address()));
+    let cluster = Cluster::start_over(1, &[&provider], "ui: {enabled: true}\n").await;
+    let node = cluster.node(0);
+    let s3 = node.client();
+    s3.put("/files", "").await.expect(200);
+    // The empty objects open the window without a request to the provider.
+    let mut contents = vec![String::new(); 8];
+    contents.extend((8..20).map(|number| format!("content {number}")));
+    let key = |number: usize| format!("f/{number:02}");
+    for (number, content) in contents.iter().enumerate() {
+        s3.put(&format!("/files/{}", key(number)), content.clone())
+            .await
+            .expect(200);
+    }
+    let large = "large".repeat(100_000);
+    s3.put("/files/large", large.clone()).await.expect(200);
+    let ui = Session::open(node, ACCESS_KEY, SECRET_KEY).await;
+
+    link.cut();
+    let while_cut = async {
+        link.until(|counters| counters.to_target.held >= 8).await;
+        // This object grows after it was listed. A copy within a bucket needs no provider.
+        let source = [("x-amz-copy-source", "/files/large")];
+        s3.send(Method::PUT, "/files/f/17", &[], &source, "")
+            .await
+            .expect(200);
+        link.heal();
+    };
+    let (response, ()) = tokio::join!(ui.get("zip", &[("prefix", "f/")]), while_cut);
+    contents[17] = large;
+
+    let response = response.expect(200);
+    let mut archive = ZipArchive::new(Cursor::new(&response.body[..])).unwrap();
+    assert_eq!(archive.len(), contents.len());
+    for (number, content) in contents.iter().enumerate() {
+        let entry = read_to_string(archive.by_index(number).unwrap()).unwrap();
+        assert!(entry == *content, "entry {number} differs");
+        assert_logged(node, "GetObject", &key(number), 200).await;
+    }
+    let log = node.log();
+    let lines = log
+        .lines()
+        .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let gets = lines.filter(|line| line["operation"] == "GetObject" && line["key"].is_string());
+    assert_eq!(gets.count(), contents.len());
+    cluster.assert_no_orphans().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

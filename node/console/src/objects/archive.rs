@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use api_s3::port::{BucketName, Error, ObjectKey, UnixMillis};
+use api_s3::port::{Error, UnixMillis};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
@@ -20,12 +20,12 @@ use tokio::sync::mpsc;
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, DateTime, ZipWriter};
 
+use super::read_ahead::ObjectReader;
 use super::selection::Selection;
 use super::{attachment, file_name, folder_of};
 use crate::context::ConsoleContext;
 use crate::problem::Problem;
 use crate::reply::{Reply, reply};
-use crate::store::{ObjectRef, Store};
 
 /// The entry that names the objects that could not be read.
 const OMISSIONS: &str = "NOT-INCLUDED.txt";
@@ -53,11 +53,10 @@ pub(crate) async fn download(context: &ConsoleContext<'_>) -> Result<Reply, Prob
             .filter(|name| !name.is_empty())
             .unwrap_or(bucket.as_str())
     );
+    let objects = Selection::of(&context.params).objects(context).await?;
     let archive = Archive {
-        store: context.store.clone(),
-        bucket,
+        objects: ObjectReader::new(context.store.clone(), bucket, objects),
         skipped: folder_of(prefix).len(),
-        keys: Selection::of(&context.params).keys(context).await?,
     };
     let requester = context.store.admit_transfer()?;
     let (sender, mut receiver) = mpsc::channel(1);
@@ -81,15 +80,13 @@ pub(crate) async fn download(context: &ConsoleContext<'_>) -> Result<Reply, Prob
 }
 
 struct Archive {
-    store: Store,
-    bucket: BucketName,
+    objects: ObjectReader,
     /// Bytes of each key that name the folder.
     skipped: usize,
-    keys: Vec<ObjectKey>,
 }
 
 impl Archive {
-    async fn write(&self, sender: &Sender) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    async fn write(mut self, sender: &Sender) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         let pending = Pending::default();
         let mut paths = HashSet::new();
         let mut zip = ZipWriter::new_stream(pending.clone());
@@ -101,13 +98,8 @@ impl Archive {
             .compression_method(CompressionMethod::Deflated)
             .compression_level(Some(1));
         let mut omissions = Vec::new();
-        for key in &self.keys {
-            let object = ObjectRef {
-                bucket: self.bucket.clone(),
-                key: key.clone(),
-                version: None,
-            };
-            let mut download = match self.store.get(&object, u64::MAX).await {
+        while let Some((key, opened)) = self.objects.next().await {
+            let mut download = match opened {
                 Ok(download) => download,
                 Err(error) => {
                     let problem = Problem::from(error.clone());
@@ -123,7 +115,7 @@ impl Archive {
             let modified = zip_time(download.info.last_modified).unwrap_or_default();
             if download.info.size == 0 && key.as_str().ends_with('/') {
                 // A folder marker is not a file. Reading to its end logs the request as complete.
-                download.piece().await?;
+                download.pieces.try_next().await?;
                 // The marker of the downloaded folder itself has no relative path.
                 if let Some(folder) = relative.strip_suffix('/') {
                     let path = format!("{}/", safe_path(folder));
@@ -137,7 +129,7 @@ impl Archive {
             let path = unique(&mut paths, safe_path(relative));
             let options = deflated.large_file(download.info.size >= LARGE_ENTRY);
             zip.start_file(path, options.last_modified_time(modified))?;
-            while let Some(piece) = download.piece().await? {
+            while let Some(piece) = download.pieces.try_next().await? {
                 let compress = move || zip.write_all(&piece).map(|()| zip);
                 zip = raft_time::spawn_blocking(compress).await??;
                 flush().await?;

@@ -3,7 +3,7 @@
 //! A ticked row is a field named `item:NAME` or `folder:NAME`, relative to the parameter `prefix`. The name is
 //! percent-encoded, because browsers normalize line breaks in markup.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use api_s3::port::{ListCursor, ListObjects, ObjectKey};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
@@ -20,6 +20,9 @@ pub(crate) const MAX_ROWS: usize = 100;
 /// Objects in one action. Their keys are held in memory.
 const MAX_OBJECTS: usize = 50_000;
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+
+/// Objects in key order, with their sizes as listed. A ticked object has none.
+pub(crate) type SelectedObjects = BTreeMap<ObjectKey, Option<u64>>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Selection {
@@ -82,8 +85,8 @@ impl Selection {
         }))
     }
 
-    /// The keys in order. All start with the parameter `prefix`.
-    pub(crate) async fn keys(self, context: &ConsoleContext<'_>) -> Result<Vec<ObjectKey>, Problem> {
+    /// All keys start with the parameter `prefix`.
+    pub(crate) async fn objects(self, context: &ConsoleContext<'_>) -> Result<SelectedObjects, Problem> {
         let keys = self.keys_after(context, None, MAX_OBJECTS + 1).await?;
         if keys.len() > MAX_OBJECTS {
             return Err(Problem::invalid(format!(
@@ -100,16 +103,15 @@ impl Selection {
         context: &ConsoleContext<'_>,
         progress: &mut Progress,
     ) -> Result<(Vec<ObjectKey>, bool), Problem> {
-        let mut keys = if let Some(after) = &progress.after {
+        let keys = if let Some(after) = &progress.after {
             self.keys_after(context, Some(after), BATCH + 1).await?
         } else {
-            let all = self.keys(context).await?;
+            let all = self.objects(context).await?;
             progress.total = all.len() as u64;
             all
         };
         let has_more = keys.len() > BATCH;
-        keys.truncate(BATCH);
-        Ok((keys, has_more))
+        Ok((keys.into_keys().take(BATCH).collect(), has_more))
     }
 
     /// The first keys behind `after`: at least `wanted` of them, or else all.
@@ -118,8 +120,8 @@ impl Selection {
         context: &ConsoleContext<'_>,
         after: Option<&str>,
         wanted: usize,
-    ) -> Result<Vec<ObjectKey>, Problem> {
-        let mut keys = BTreeSet::new();
+    ) -> Result<SelectedObjects, Problem> {
+        let mut keys = SelectedObjects::new();
         for (kind, path) in self.rows(&context.params)? {
             if keys.len() >= wanted {
                 break;
@@ -129,10 +131,10 @@ impl Selection {
             if kind == RowKind::Folder && (is_ahead || within.is_some()) {
                 add_folder(context, path, within, wanted, &mut keys).await?;
             } else if is_ahead {
-                keys.insert(ObjectKey::new(path.as_str()).map_err(Problem::invalid)?);
+                keys.insert(ObjectKey::new(path.as_str()).map_err(Problem::invalid)?, None);
             }
         }
-        Ok(keys.into_iter().collect())
+        Ok(keys)
     }
 }
 
@@ -162,7 +164,7 @@ async fn add_folder(
     prefix: String,
     after: Option<&str>,
     wanted: usize,
-    keys: &mut BTreeSet<ObjectKey>,
+    keys: &mut SelectedObjects,
 ) -> Result<(), Problem> {
     let mut request = ListObjects {
         bucket: context.params.bucket_or_alias()?,
@@ -173,7 +175,11 @@ async fn add_folder(
     };
     loop {
         let page = context.store.list(request.clone()).await?;
-        keys.extend(page.entries.into_iter().map(|entry| entry.key));
+        keys.extend(
+            page.entries
+                .into_iter()
+                .map(|entry| (entry.key, Some(entry.size))),
+        );
         request.after = page.next;
         if request.after.is_none() || keys.len() >= wanted {
             return Ok(());

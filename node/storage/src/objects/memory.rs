@@ -105,6 +105,11 @@ impl BodyBudget {
         is_free.then(|| self.of(user).share.memory.try_take(bytes))?
     }
 
+    /// Takes `bytes` for a user only if two thirds of the whole budget stay free.
+    pub fn take_for_read_ahead(&self, user: &Arc<str>, bytes: u64) -> Option<Taken> {
+        self.of(user).take_for_read_ahead(bytes)
+    }
+
     /// What a user may have of it.
     pub(super) fn of(&self, user: &Arc<str>) -> UserBudget {
         let mut shares = self.shares.lock();

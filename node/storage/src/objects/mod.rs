@@ -34,6 +34,7 @@ pub(crate) use encryption::rewrite::{RewriteError, StoredBody};
 pub(crate) use errors::state_fault;
 pub use gateway::{Gateway, GatewayParts, ObjectLimits};
 pub use memory::BodyBudget;
+pub use node_backend::Taken;
 pub use permissions::access::{
     AccessPolicy, CreateBuckets, UsableBucket, may_use, owned_bucket, usable_bucket,
 };
