@@ -332,7 +332,7 @@ fn perform(
         meta::put_membership(&mut batch, membership);
     }
     generation
-        .write(batch)
+        .write(batch, &written)
         .map_err(|error| ApplyError::Write(error.into_string()))?;
     store.publish(applied.index());
     store.watches.record(&written);

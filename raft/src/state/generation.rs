@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use raft_machine::queries;
 use raft_types::records::Identity;
@@ -14,6 +15,7 @@ use super::bucket_journal::BucketJournal;
 use super::census::LiveCensus;
 use super::meta::{self, AppliedState};
 use super::options;
+use super::table_cache::LiveCaches;
 use super::tables::Tables;
 use crate::consensus::LogId;
 use crate::directory::files;
@@ -38,6 +40,7 @@ pub(crate) struct Generation {
     pub(crate) damage: OnceLock<String>,
     pub(super) bucket_journal: Mutex<BucketJournal>,
     pub(super) census: LiveCensus,
+    pub(super) caches: LiveCaches,
     /// Bytes in the WAL that is being written. Held while it is written or another one is begun.
     wal_bytes: Mutex<u64>,
     folder: GenerationFolder,
@@ -107,6 +110,7 @@ impl Generation {
             damage: OnceLock::new(),
             bucket_journal: Mutex::default(),
             census: LiveCensus::default(),
+            caches: LiveCaches::new(),
             wal_bytes: Mutex::new(0),
             folder: GenerationFolder {
                 number,
@@ -203,18 +207,19 @@ impl Generation {
         self.folder.retired.store(true, Ordering::Release);
     }
 
-    /// Writes a batch, whole or not at all; not synced.
+    /// Writes a batch, whole or not at all; not synced. `keys` must name every table row in it.
     ///
     /// RocksDB starts a new WAL with each new memtable, without syncing the old WAL first. A power loss could then
     /// silently keep later batches and lose earlier ones. To prevent this, the WAL is synced and rotated before the
     /// memtable is full, while no write is in progress.
-    pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), rocksdb::Error> {
+    pub(crate) fn write(&self, batch: WriteBatch, keys: &[Bytes]) -> Result<(), rocksdb::Error> {
         let size = batch.size_in_bytes() as u64;
         let mut wal_bytes = self.wal_bytes.lock();
         if *wal_bytes > 0 && *wal_bytes + size > options::wal_bytes() {
             self.begin_wal(&mut wal_bytes)?;
         }
-        self.db.write_opt(batch, &options::unsynced())?;
+        let write = || self.db.write_opt(batch, &options::unsynced());
+        self.caches.invalidate_around(keys, write)?;
         *wal_bytes += size;
         Ok(())
     }

@@ -28,6 +28,7 @@ mod generation;
 mod meta;
 mod options;
 mod store;
+mod table_cache;
 mod tables;
 mod view;
 mod watch;

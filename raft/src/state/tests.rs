@@ -1,3 +1,4 @@
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -53,6 +54,18 @@ fn check_census(state: &StateStore) {
     assert_eq!(*census, Census::scan(&state.view(), || true).unwrap().unwrap());
 }
 
+/// Compares cached reads with one scan of the database. `keys` collects all keys seen, so deleted rows are read too.
+fn check_caches(view: &View, keys: &mut BTreeSet<Vec<u8>>) {
+    let stored: BTreeMap<_, _> = rows(view).into_iter().collect();
+    keys.extend(stored.keys().cloned());
+    for key in keys.iter() {
+        assert_eq!(
+            view.get(key).unwrap().as_deref(),
+            stored.get(key).map(Vec::as_slice)
+        );
+    }
+}
+
 /// So many buckets that their rows take many blocks of a file.
 fn many_buckets() -> Vec<crate::consensus::Entry> {
     let create = |seq| history::numbered(1, seq, seq, history::create_bucket(&format!("bucket-{seq}")));
@@ -74,8 +87,10 @@ proptest! {
         runtime().block_on(async {
             let mut machine = machine(&store);
             let mut log = log_of(&history).into_iter();
+            let mut keys = BTreeSet::new();
             for call in calls {
                 apply(&mut machine, log.by_ref().take(call)).await;
+                check_caches(&store.state.view(), &mut keys);
                 if call < 10 {
                     check_census(&store.state);
                 }
@@ -434,12 +449,15 @@ async fn a_snapshot_install_invalidates_cached_rows() {
     let behind = filled(folders[1].path(), 2..3).await;
     let mut follower = machine(&behind);
     apply(&mut follower, [bucket(3)]).await;
+    let mut keys = BTreeSet::new();
+    check_caches(&behind.state.view(), &mut keys);
     let snapshot = ahead.snapshots.build(&ahead.state).unwrap();
     let snapshot = snapshot.into_snapshot().unwrap();
     follower
         .install_snapshot(&snapshot.meta, snapshot.snapshot)
         .await
         .unwrap();
+    check_caches(&behind.state.view(), &mut keys);
     apply(&mut follower, [bucket(6)]).await;
     apply(&mut machine(&ahead), [bucket(6)]).await;
     assert_eq!(rows(&behind.state.view()), rows(&ahead.state.view()));

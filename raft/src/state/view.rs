@@ -18,20 +18,9 @@ use self_cell::self_cell;
 use super::bucket_journal::StatePosition;
 use super::generation::Generation;
 use super::meta::APPLIED_KEY;
+use super::table_cache::ViewCaches;
 use super::tables::{Tables, TablesCursor, Tier};
 use crate::consensus::StoredLogId;
-
-/// Tables whose rows most requests read, some of them twice. A view caches the rows that it finds in them.
-const CACHED_TABLES: [Table; 6] = [
-    Table::BucketNames,
-    Table::Buckets,
-    Table::BackendCounters,
-    Table::Keys,
-    Table::NamedKeys,
-    Table::Pair,
-];
-/// Limit of cached rows per snapshot. Further rows are read from RocksDB each time.
-const MAX_CACHED_ROWS: usize = 1024;
 
 self_cell!(
     /// A snapshot together with the database it belongs to.
@@ -45,12 +34,12 @@ self_cell!(
 /// What the clones of a view have in common.
 struct Shared {
     pinned: Pinned,
+    caches: ViewCaches,
     /// Cached on first use.
     settings_revision: OnceLock<u64>,
     users_revision: OnceLock<u64>,
     backends: OnceLock<Vec<(BackendId, BackendRecord)>>,
     occupancies: RwLock<BTreeMap<BackendId, Arc<Occupancy>>>,
-    rows: RwLock<BTreeMap<Vec<u8>, Option<Bytes>>>,
 }
 
 /// All tables as they were at one moment.
@@ -82,14 +71,16 @@ enum ReadScope {
 impl View {
     /// A view of `generation` as it is now, in which at least the entries to `applied` are applied.
     pub(crate) fn new(generation: Arc<Generation>, applied: u64) -> Self {
+        let snapshot = || Pinned::new(Arc::clone(&generation), |generation| generation.db.snapshot());
+        let (pinned, caches) = generation.caches.pin(snapshot);
         Self {
             shared: Arc::new(Shared {
-                pinned: Pinned::new(generation, |generation| generation.db.snapshot()),
+                pinned,
+                caches,
                 settings_revision: OnceLock::new(),
                 users_revision: OnceLock::new(),
                 backends: OnceLock::new(),
                 occupancies: RwLock::default(),
-                rows: RwLock::default(),
             }),
             applied,
             reach: ReadScope::Disk,
@@ -271,25 +262,7 @@ impl ReadTables for View {
     type Cursor<'a> = TablesCursor<'a>;
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageFault> {
-        if !CACHED_TABLES
-            .iter()
-            .any(|table| key.starts_with(&[table.number()]))
-        {
-            return self.tables().get(key);
-        }
-        if let Some(row) = self.shared.rows.read().get(key) {
-            return Ok(row.clone());
-        }
-        let row = self.tables().get(key)?;
-        // Most clusters have no pair row. Other missing keys are chosen by clients, and could fill the cache.
-        if row.is_none() && !key.starts_with(&[Table::Pair.number()]) {
-            return Ok(None);
-        }
-        let mut rows = self.shared.rows.write();
-        if rows.len() < MAX_CACHED_ROWS {
-            rows.insert(key.to_vec(), row.clone());
-        }
-        Ok(row)
+        self.shared.caches.row(key, || self.tables().get(key))
     }
 
     fn cursor(&self, lower: &[u8], upper: &[u8]) -> Result<TablesCursor<'_>, StorageFault> {
@@ -307,12 +280,15 @@ impl std::fmt::Debug for View {
 
 #[cfg(test)]
 mod tests {
+    use raft_types::keys::{BucketNameKey, RowKey};
+    use raft_types::pair::PairKey;
+
     use super::*;
     use crate::testing::history::prelude;
     use crate::testing::{apply, blank, entry, machine, member};
 
     #[tokio::test]
-    async fn each_snapshot_has_its_own_cache() {
+    async fn each_snapshot_reads_its_own_rows() {
         let folder = tempfile::tempdir().unwrap();
         let store = member(folder.path());
         let mut machine = machine(&store);
@@ -322,12 +298,19 @@ mod tests {
         let read = |view: &View| queries::bucket_by_name(view, &name).unwrap();
         let found = read(&store.state.view());
         assert!(found.is_some());
-        assert!(store.state.view().shared.rows.read().len() >= 2);
+        let is_cached = |view: &View, key: Bytes| {
+            let miss = || Err(StorageFault::new("get", "not cached"));
+            view.shared.caches.row(&key, miss).is_ok()
+        };
+        let name_key = || BucketNameKey { name: name.clone() }.to_bytes();
+        // An entry that writes no bucket keeps the cached rows.
+        apply(&mut machine, [blank(1, 2)]).await;
+        assert!(is_cached(&store.state.view(), name_key()));
         assert_eq!(read(&store.state.view()), found);
         assert_eq!(read(&old), None);
-        assert!(old.shared.rows.read().is_empty());
+        assert!(!is_cached(&old, name_key()));
         assert!(raft_machine::pair::get(&old).unwrap().is_none());
-        assert_eq!(old.shared.rows.read().len(), 1);
+        assert!(is_cached(&old, PairKey {}.to_bytes()));
         assert!(old.backends().unwrap().is_empty());
         assert_eq!(store.state.view().backends().unwrap().len(), 1);
         let occupancy = |view: &View| view.occupancy(BackendId(1)).unwrap();

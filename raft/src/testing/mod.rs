@@ -61,7 +61,11 @@ pub(crate) fn outgrow(store: &Store) {
     identity.feature_level = FeatureLevel(FeatureLevel::NEWEST.0 + 1);
     let mut batch = rocksdb::WriteBatch::default();
     batch.put(IdentityKey.to_bytes(), identity.encode());
-    store.state.generation().write(batch).unwrap();
+    store
+        .state
+        .generation()
+        .write(batch, &[IdentityKey.to_bytes()])
+        .unwrap();
 }
 
 /// The state machine of a store.
