@@ -9,12 +9,14 @@
 //! which has new caches.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use raft_machine::StorageFault;
+use raft_machine::{Cursor, MemoryCursor, MemoryTables, ReadTables, StorageFault};
 use raft_types::keys::Table;
+
+use super::tables::TablesCursor;
 
 /// Tables that most requests, peer requests or polling jobs read.
 const TABLES: [Table; 12] = [
@@ -33,7 +35,9 @@ const TABLES: [Table; 12] = [
 ];
 /// Clients choose the keys of these tables. Their missing rows are not cached, so they cannot displace the others.
 const CLIENT_KEYED: [Table; 2] = [Table::BucketNames, Table::NamedKeys];
-/// A cache that would grow beyond this is emptied, so it follows the rows that are in use.
+/// Tables whose readers scan them whole.
+const SCANNED: [Table; 3] = [Table::Backends, Table::Sessions, Table::Nodes];
+/// The limit for the rows of one table. A full cache is emptied, so it follows the rows that are in use.
 const MAX_BYTES: usize = 128 * 1024;
 /// The approximate memory of a cached row beyond its key and value.
 const ROW_OVERHEAD: usize = 128;
@@ -101,11 +105,77 @@ impl ViewCaches {
         }
         Ok(row)
     }
+
+    /// A copy of the table, if the range covers exactly one of [`SCANNED`] and the table is small. `stored` is read once.
+    pub(super) fn whole_table(
+        &self,
+        lower: &[u8],
+        upper: &[u8],
+        stored: &impl ReadTables,
+    ) -> Result<Option<&MemoryTables>, StorageFault> {
+        let is_range = |table: &Table| lower == [table.number()] && upper == [table.number() + 1];
+        let Some(slot) = slot_of(lower).filter(|_| SCANNED.iter().any(is_range)) else {
+            return Ok(None);
+        };
+        let whole = &self.0[slot].whole;
+        if let Some(known) = whole.get() {
+            return Ok(known.as_ref());
+        }
+        let copy = copy_if_small(stored.cursor(lower, upper)?)?;
+        Ok(whole.get_or_init(|| copy).as_ref())
+    }
+}
+
+fn copy_if_small(mut cursor: impl Cursor) -> Result<Option<MemoryTables>, StorageFault> {
+    let mut copy = MemoryTables::new();
+    let mut bytes = 0;
+    while let Some((key, value)) = cursor.entry() {
+        bytes += ROW_OVERHEAD + key.len() + value.len();
+        if bytes > MAX_BYTES {
+            return Ok(None);
+        }
+        copy.write([(Bytes::copy_from_slice(key), Some(Bytes::copy_from_slice(value)))]);
+        cursor.next()?;
+    }
+    Ok(Some(copy))
+}
+
+/// A cursor over a range of a view.
+pub enum ViewCursor<'a> {
+    /// Reads RocksDB.
+    Stored(TablesCursor<'a>),
+    /// Reads the cached copy of a table.
+    Cached(MemoryCursor<'a>),
+}
+
+impl Cursor for ViewCursor<'_> {
+    fn seek(&mut self, key: &[u8]) -> Result<(), StorageFault> {
+        match self {
+            Self::Stored(cursor) => cursor.seek(key),
+            Self::Cached(cursor) => cursor.seek(key),
+        }
+    }
+
+    fn next(&mut self) -> Result<(), StorageFault> {
+        match self {
+            Self::Stored(cursor) => cursor.next(),
+            Self::Cached(cursor) => cursor.next(),
+        }
+    }
+
+    fn entry(&self) -> Option<(&[u8], &[u8])> {
+        match self {
+            Self::Stored(cursor) => cursor.entry(),
+            Self::Cached(cursor) => cursor.entry(),
+        }
+    }
 }
 
 #[derive(Default)]
 struct TableCache {
     rows: RwLock<Rows>,
+    /// Set by the first scan: to `None` if the table is too large.
+    whole: OnceLock<Option<MemoryTables>>,
 }
 
 #[derive(Default)]
@@ -131,6 +201,8 @@ impl Rows {
 
 #[cfg(test)]
 mod tests {
+    use raft_types::keys::KeyRange;
+
     use super::*;
 
     fn key(table: Table, number: u8) -> Bytes {
@@ -189,6 +261,26 @@ mod tests {
             assert!(!is_hit(&caches, &key(Table::Current, 1), Some(b"object")));
             assert!(!is_hit(&caches, &key(Table::BucketNames, 1), None));
         }
+    }
+
+    #[test]
+    fn small_tables_are_scanned_once_per_write() {
+        let live = LiveCaches::new();
+        let range = KeyRange::of_table(Table::Nodes);
+        let scan = |stored: &MemoryTables| {
+            let caches = caches(&live);
+            let copy = caches.whole_table(&range.lower, &range.upper, stored);
+            copy.unwrap().cloned()
+        };
+        let mut stored = MemoryTables::new();
+        stored.write([(key(Table::Nodes, 1), Some(Bytes::from_static(b"member")))]);
+        assert_eq!(scan(&stored).as_ref(), Some(&stored));
+        // The second scan does not read the store.
+        assert_eq!(scan(&MemoryTables::new()).as_ref(), Some(&stored));
+
+        let large = (key(Table::Nodes, 2), Some(Bytes::from(vec![0; MAX_BYTES])));
+        live.invalidate_around(&[key(Table::Nodes, 2)], || stored.write([large]));
+        assert_eq!(scan(&stored), None);
     }
 
     #[test]

@@ -64,6 +64,7 @@ fn check_caches(view: &View, keys: &mut BTreeSet<Vec<u8>>) {
             stored.get(key).map(Vec::as_slice)
         );
     }
+    assert_eq!(digest(view), digest(&view.for_scan()));
 }
 
 /// So many buckets that their rows take many blocks of a file.

@@ -18,8 +18,8 @@ use self_cell::self_cell;
 use super::bucket_journal::StatePosition;
 use super::generation::Generation;
 use super::meta::APPLIED_KEY;
-use super::table_cache::ViewCaches;
-use super::tables::{Tables, TablesCursor, Tier};
+use super::table_cache::{ViewCaches, ViewCursor};
+use super::tables::{Tables, Tier};
 use crate::consensus::StoredLogId;
 
 self_cell!(
@@ -259,14 +259,21 @@ impl View {
 }
 
 impl ReadTables for View {
-    type Cursor<'a> = TablesCursor<'a>;
+    type Cursor<'a> = ViewCursor<'a>;
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StorageFault> {
         self.shared.caches.row(key, || self.tables().get(key))
     }
 
-    fn cursor(&self, lower: &[u8], upper: &[u8]) -> Result<TablesCursor<'_>, StorageFault> {
-        self.tables().cursor(lower, upper)
+    fn cursor(&self, lower: &[u8], upper: &[u8]) -> Result<ViewCursor<'_>, StorageFault> {
+        let tables = self.tables();
+        // Digests and integrity checks must read what is stored.
+        if !matches!(self.reach, ReadScope::Scan)
+            && let Some(copy) = self.shared.caches.whole_table(lower, upper, &tables)?
+        {
+            return copy.cursor(lower, upper).map(ViewCursor::Cached);
+        }
+        tables.cursor(lower, upper).map(ViewCursor::Stored)
     }
 }
 
