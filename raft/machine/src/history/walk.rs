@@ -41,6 +41,15 @@ pub struct KeyAt {
     pub now: Option<VersionId>,
 }
 
+impl KeyAt {
+    /// Whether the version that was current at the position is the current one now.
+    #[must_use]
+    pub fn has_same_version(&self) -> bool {
+        let then = self.then.as_ref();
+        then.is_some_and(|past| Some(past.record.version) == self.now)
+    }
+}
+
 /// The current version of a key at a position.
 pub fn object_at(
     tables: &impl ReadTables,
@@ -97,13 +106,29 @@ impl<T: ReadTables> std::fmt::Debug for Walk<'_, T> {
 impl<'a, T: ReadTables> Walk<'a, T> {
     /// Starts at the first key.
     pub fn new(tables: &'a T, bucket: BucketId, prefix: &[u8], at: VersionId) -> Result<Self, Fault> {
-        let current = CurrentKey::with_prefix(bucket, prefix);
+        Self::starting_at(tables, bucket, prefix, prefix, at)
+    }
+
+    /// Starts at the first key that is not less than `first`, which must begin with `prefix`. Unlike a seek after
+    /// [`new`](Self::new), this does not step over the store's tombstones at the start of the prefix.
+    pub fn starting_at(
+        tables: &'a T,
+        bucket: BucketId,
+        prefix: &[u8],
+        first: &[u8],
+        at: VersionId,
+    ) -> Result<Self, Fault> {
+        let range = |with_prefix: fn(BucketId, &[u8]) -> KeyRange| KeyRange {
+            lower: with_prefix(bucket, first).lower,
+            upper: with_prefix(bucket, prefix).upper,
+        };
+        let current = range(CurrentKey::with_prefix);
         Ok(Self {
             bucket,
             at,
             current: tables.cursor(&current.lower, &current.upper)?,
-            versions: Entries::new(tables, &VersionKey::with_prefix(bucket, prefix))?,
-            removed: Entries::new(tables, &RemovedVersionKey::with_prefix(bucket, prefix))?,
+            versions: Entries::new(tables, &range(VersionKey::with_prefix))?,
+            removed: Entries::new(tables, &range(RemovedVersionKey::with_prefix))?,
         })
     }
 

@@ -94,7 +94,7 @@ pub struct Change {
 }
 
 impl Gateway {
-    /// Decides on the keys that follow `after`. Blocks on the disk.
+    /// Decides on the keys that follow `after`, which must be within the prefix. Blocks on the disk.
     pub fn scan_restore(
         &self,
         tables: &View,
@@ -124,16 +124,15 @@ struct Scan<'a> {
 impl Scan<'_> {
     fn page(&self, after: Option<&ObjectKey>) -> Result<RestorePage, Fault> {
         let scope = self.scope;
-        // Walks visit the same keys at any position.
-        let mut earlier = Walk::new(self.tables, scope.bucket.id, scope.prefix.as_bytes(), scope.at)?;
-        let mut later = Walk::new(self.tables, scope.bucket.id, scope.prefix.as_bytes(), scope.until)?;
-        if let Some(after) = after {
-            earlier.skip_key(after.as_str().as_bytes())?;
-            later.skip_key(after.as_str().as_bytes())?;
-        }
+        let prefix = scope.prefix.as_bytes();
+        let walk = |first: &[u8], at| Walk::starting_at(self.tables, scope.bucket.id, prefix, first, at);
+        let first = after.map_or_else(|| prefix.to_vec(), |key| [key.as_str().as_bytes(), &[0]].concat());
+        let mut earlier = walk(&first, scope.at)?;
+        // Walks visit the same keys at any position. Only a changed key needs this one, so the first such key starts it.
+        let mut later = None;
         let mut page = RestorePage::default();
         let mut visited = 0;
-        while let Some((entry, seen)) = earlier.next_key()?.zip(later.next_key()?) {
+        while let Some(entry) = earlier.next_key()? {
             if scope.is_exact && entry.key.as_str() != scope.prefix {
                 break;
             }
@@ -141,13 +140,25 @@ impl Scan<'_> {
                 page.noncurrent_left_out +=
                     removed_noncurrent(self.tables, scope.bucket.id, &entry, scope.at)?;
             }
-            self.decide(entry, seen.then.map(|past| past.record.version), &mut page)?;
+            let key = entry.key.clone();
+            if later.is_none() && !entry.has_same_version() {
+                later = Some(walk(key.as_str().as_bytes(), scope.until)?);
+            }
+            let seen = match &mut later {
+                Some(later) => later.next_key()?.and_then(|seen| seen.then),
+                None => None,
+            };
+            if entry.has_same_version() {
+                page.steps.push((entry.key, Step::Unchanged));
+            } else {
+                self.decide(entry, seen.map(|past| past.record.version), &mut page)?;
+            }
             visited += 1;
             if visited == KEYS_PER_PAGE
                 || page.added_bytes >= BYTES_PER_PAGE
                 || page.noncurrent_left_out >= NONCURRENT_PER_PAGE
             {
-                page.next = Some(seen.key);
+                page.next = Some(key);
                 break;
             }
         }

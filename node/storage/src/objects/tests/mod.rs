@@ -11,5 +11,6 @@ mod puts;
 mod reads;
 mod s3;
 mod take_overs;
+mod undeletes;
 mod uploads;
 mod verifying;

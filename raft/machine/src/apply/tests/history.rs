@@ -14,6 +14,7 @@ use raft_types::{
 
 use super::bounds::{apply_all, rows_of};
 use super::fixture::{MIB, Machine, key, written_of};
+use crate::counting::Counting;
 use crate::{history, invariants};
 
 pub(super) const HOUR: u64 = 3_600_000;
@@ -377,6 +378,32 @@ fn an_often_overwritten_key_is_found_at_each_second() {
         assert_eq!(found.then.unwrap().record.version, version);
         assert_eq!(walk.next_key().unwrap(), None);
     }
+}
+
+#[test]
+fn a_walk_starts_within_its_prefix_without_a_seek() {
+    let mut machine = with_window();
+    for name in ["a/1", "a/2", "a/2\0", "a/3", "b"] {
+        machine.put(name);
+    }
+    machine.now.0 += 1000;
+    let time = machine.now;
+    for name in ["a/1", "a/2", "a/3", "b"] {
+        machine.put(name);
+    }
+    let at = history::position_at(&machine.tables, machine.bucket, time)
+        .unwrap()
+        .unwrap();
+    let counting = Counting::new(&machine.tables);
+    let mut walk = history::Walk::starting_at(&counting, machine.bucket, b"a/", b"a/2\0", at).unwrap();
+    assert_eq!(counting.steps(), 3);
+    for (name, has_same_version) in [("a/2\0", true), ("a/3", false)] {
+        let found = walk.next_key().unwrap().unwrap();
+        assert_eq!(found.key.as_str(), name);
+        assert!(found.then.is_some());
+        assert_eq!(found.has_same_version(), has_same_version);
+    }
+    assert_eq!(walk.next_key().unwrap(), None);
 }
 
 #[test]

@@ -1,0 +1,81 @@
+//! The decisions on a page of an undelete.
+
+use raft_machine::{history, queries};
+use raft_types::history::{HistoryChange, Window};
+use raft_types::{Command, ObjectKey, Outcome, VersionId};
+
+use crate::objects::UsableBucket;
+use crate::objects::history::{RestoreScope, Step};
+use crate::testing::{World, bytes};
+
+/// The position after every command so far.
+fn position(world: &World) -> VersionId {
+    VersionId {
+        incarnation: world.identity.incarnation.counter,
+        index: world.metadata.local().applied_index() + 1,
+        position: 0,
+    }
+}
+
+#[tokio::test]
+async fn pages_agree_wherever_they_start() {
+    let world = World::new().await;
+    let (id, record) = queries::buckets_after(&world.metadata.local(), None, 1)
+        .unwrap()
+        .remove(0);
+    let window = Window {
+        millis: 3_600_000,
+        is_protected: false,
+    };
+    let command = Command::history(id, HistoryChange::SetWindow(window));
+    assert_eq!(world.metadata.execute(command).await.unwrap(), Outcome::Done);
+    for key in ["a", "b", "c", "d", "e", "f"] {
+        world.put(key, &bytes(0, 10)).await.unwrap();
+    }
+    let at = position(&world);
+    world.delete("b").await.unwrap();
+    world.put("d", &bytes(1, 10)).await.unwrap();
+    let until = position(&world);
+    world.delete("e").await.unwrap();
+    assert_eq!(history::record(&world.metadata.local(), id).unwrap().versions, 3);
+
+    let bucket = UsableBucket { id, record };
+    let scope = RestoreScope {
+        target: bucket.clone(),
+        bucket,
+        prefix: String::new(),
+        is_exact: false,
+        at,
+        until,
+        overwrites: false,
+        remove_new: false,
+    };
+    let expected = [
+        ("a", "unchanged"),
+        ("b", "restore"),
+        ("c", "unchanged"),
+        ("d", "overwritten"),
+        ("e", "changed later"),
+        ("f", "unchanged"),
+    ];
+    let mut after = None;
+    for (start, (first, _)) in expected.iter().enumerate() {
+        let view = world.metadata.local();
+        let page = world.gateway.scan_restore(&view, &scope, after.as_ref()).unwrap();
+        let steps = page.steps.iter().map(|(key, step)| (key.as_str(), name(step)));
+        assert_eq!(Vec::from_iter(steps), expected[start..]);
+        after = Some(first.parse::<ObjectKey>().unwrap());
+    }
+    world.shutdown().await;
+}
+
+fn name(step: &Step) -> &'static str {
+    match step {
+        Step::Restore(_) => "restore",
+        Step::Remove(_) => "remove",
+        Step::Unchanged => "unchanged",
+        Step::Overwritten => "overwritten",
+        Step::ChangedLater => "changed later",
+        Step::Skipped(reason) => reason,
+    }
+}
