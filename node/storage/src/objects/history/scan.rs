@@ -16,7 +16,7 @@ use crate::objects::encryption::kms::key_state;
 use crate::objects::errors::state_fault;
 use crate::objects::gateway::Gateway;
 use crate::objects::permissions::access::UsableBucket;
-use crate::objects::transfers::lost_copies::is_lost;
+use crate::objects::transfers::lost_copies::is_lost_in_scan;
 
 const KEYS_PER_PAGE: usize = 1024;
 /// Bounds the blobs that one page checks for losses.
@@ -180,10 +180,7 @@ impl Scan<'_> {
             _ if now != seen => Step::ChangedLater,
             (None, Some(current)) => Step::Remove(current.version),
             (Some(_), Some(_)) if !self.scope.overwrites => Step::Overwritten,
-            (Some(past), _) => match unreadable(self.tables, past)? {
-                Some(reason) => Step::Skipped(reason),
-                None => Step::Restore(self.change(&key, &past.record, now, page)?),
-            },
+            (Some(past), _) => self.restore(&key, past, now, page)?,
         };
         if let Step::Restore(change) = step {
             page.added_bytes += change.size;
@@ -195,13 +192,19 @@ impl Scan<'_> {
         Ok(())
     }
 
-    fn change(
+    /// The step for a version that is to return.
+    fn restore(
         &self,
         key: &ObjectKey,
-        object: &ObjectRecord,
+        past: &PastObject,
         replaces: Option<VersionId>,
         page: &mut RestorePage,
-    ) -> Result<Change, Fault> {
+    ) -> Result<Step, Fault> {
+        let object = &*past.record;
+        let named_key = key_state(self.tables, object)?;
+        if let Some(reason) = unreadable_with_key(self.tables, object, named_key)? {
+            return Ok(Step::Skipped(reason));
+        }
         let owner = self.scope.bucket.record.owner.as_str();
         let grants = object.attributes().map(|attributes| attributes.grants.clone());
         let acl = self
@@ -210,13 +213,16 @@ impl Scan<'_> {
         let has_public_acl = acl
             .as_ref()
             .is_ok_and(|grants| grants.iter().any(AclGrant::is_public));
-        let warnings = key_warnings(self.tables, &self.scope.target, object)?;
+        let warnings = match named_key {
+            Some(_) => key_warnings(self.tables, &self.scope.target, object)?,
+            None => Vec::new(),
+        };
         let is_key_unusable = !warnings.is_empty();
         page.warnings.extend(warnings);
         let now = self.gateway.parts.metadata.agreed_now().0;
         let rules = self.documents.lifecycle.as_ref();
         let expiry = rules.and_then(|rules| rules.expiry(key.as_str(), object.size, object.tags(), now));
-        Ok(Change {
+        Ok(Step::Restore(Change {
             replaces,
             size: object.size,
             drops_acl: acl.is_err(),
@@ -229,7 +235,7 @@ impl Scan<'_> {
                 Content::Blobs(list) => list.pieces.len(),
                 _ => 0,
             },
-        })
+        }))
     }
 
     fn expires_by_settings(&self, key: &str) -> bool {
@@ -245,15 +251,24 @@ impl Scan<'_> {
 
 /// Why the cluster does not have the bytes of an earlier version, if it does not.
 pub fn unreadable(tables: &View, past: &PastObject) -> Result<Option<&'static str>, Fault> {
-    if matches!(past.record.content, Content::External(_)) {
+    unreadable_with_key(tables, &past.record, key_state(tables, &past.record)?)
+}
+
+/// `named_key` is the state of the version's named key, if it has one.
+fn unreadable_with_key(
+    tables: &View,
+    object: &ObjectRecord,
+    named_key: Option<NamedKeyState>,
+) -> Result<Option<&'static str>, Fault> {
+    if matches!(object.content, Content::External(_)) {
         return Ok(Some(
             "its bytes were never copied from the source of an import or migration",
         ));
     }
-    if key_state(tables, &past.record)? == Some(NamedKeyState::Destroyed) {
+    if named_key == Some(NamedKeyState::Destroyed) {
         return Ok(Some("its named key is destroyed"));
     }
-    Ok(is_lost(tables, &past.record)?.then_some("its bytes have no good replica"))
+    Ok(is_lost_in_scan(tables, object)?.then_some("its bytes have no good replica"))
 }
 
 /// Ignores the ACL and the lock, in which a restored copy may differ from its source.

@@ -2,11 +2,12 @@
 
 use api_s3::port::Error;
 use node_backend::plain::Version;
+use raft::View;
 use raft_machine::queries::{self, KeyWriter};
 use raft_machine::{Fault, ReadTables};
 use raft_types::records::{BackendRecord, Piece, ReplicaState};
 use raft_types::records::{ObjectAttributes, ObjectRecord, RetentionMode, VersionEntry};
-use raft_types::{BucketId, MillisUtc, ObjectKey};
+use raft_types::{BackendId, BucketId, MillisUtc, ObjectKey};
 
 use super::external::Source;
 use super::verify::all_versions;
@@ -106,11 +107,34 @@ pub(crate) fn is_lost(tables: &impl ReadTables, object: &ObjectRecord) -> Result
     has_lost_piece(tables, bodies.iter().flat_map(|body| &body.record.pieces))
 }
 
+/// Like [`is_lost`], for many versions of one view, which reads the backends only once.
+pub(crate) fn is_lost_in_scan(view: &View, object: &ObjectRecord) -> Result<bool, Fault> {
+    let backends = view.backends()?;
+    let bodies = StoredBody::all_of(view, object)?;
+    let pieces = bodies.iter().flat_map(|body| &body.record.pieces);
+    has_unrecoverable_piece(view, pieces, |backend| {
+        Ok(backends
+            .iter()
+            .any(|(id, row)| *id == backend && row.is_abandoned()))
+    })
+}
+
 /// Whether a piece is known to be unreadable. Every operation that makes an object of stored bytes without reading them
 /// checks this first.
 pub(crate) fn has_lost_piece<'a>(
     tables: &impl ReadTables,
     pieces: impl IntoIterator<Item = &'a Piece>,
+) -> Result<bool, Fault> {
+    has_unrecoverable_piece(tables, pieces, |backend| {
+        let row = queries::backend(tables, backend)?;
+        Ok(row.as_ref().is_some_and(BackendRecord::is_abandoned))
+    })
+}
+
+fn has_unrecoverable_piece<'a>(
+    tables: &impl ReadTables,
+    pieces: impl IntoIterator<Item = &'a Piece>,
+    is_abandoned: impl Fn(BackendId) -> Result<bool, Fault>,
 ) -> Result<bool, Fault> {
     for piece in pieces {
         let Some(blob) = queries::blob(tables, piece.blob)? else {
@@ -119,10 +143,7 @@ pub(crate) fn has_lost_piece<'a>(
         // The rows of an abandoned backend's replicas are removed in the background.
         let mut abandoned = Vec::new();
         for file in &blob.replicas {
-            if queries::backend(tables, file.backend)?
-                .as_ref()
-                .is_some_and(BackendRecord::is_abandoned)
-            {
+            if is_abandoned(file.backend)? {
                 abandoned.push(file.backend);
             }
         }
