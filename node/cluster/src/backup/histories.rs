@@ -4,15 +4,18 @@
 //! The files of both histories then have the same kind of names, and even equal ones. A leader checks a backend's files
 //! before it adds one, so a backend normally holds one history. If it holds two, a replay still follows only one.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::{StreamExt, stream};
 use raft::LogFingerprints;
 use raft_types::{BackendName, MillisUtc};
 
 use super::archive::{self, FileCopy, Name};
 use super::lineage::Lineage;
 use super::stored::{Reader, Stored};
+
+/// Segments that are read concurrently, and so held in memory.
+const READS_AT_ONCE: usize = 4;
 
 /// The backends of each history.
 pub(super) type Histories = BTreeSet<BTreeSet<BackendName>>;
@@ -89,8 +92,7 @@ impl Reader<'_> {
         &self,
         segments: &'a BTreeMap<BackendName, Vec<SegmentCopy<'_>>>,
     ) -> BTreeSet<(&'a BackendName, &'a BackendName)> {
-        let mut read = BTreeMap::new();
-        let mut pairs = BTreeSet::new();
+        let mut comparisons = Vec::new();
         for (backend, own) in segments {
             let Some(last) = own.iter().max_by_key(|(name, _)| name.end) else {
                 continue;
@@ -101,17 +103,29 @@ impl Reader<'_> {
                 let Some(other) = others.iter().rfind(has_last_entry) else {
                     continue;
                 };
-                for (holder, segment) in [(backend, last), (other_backend, other)] {
-                    if let Entry::Vacant(entry) = read.entry((holder, *segment.0)) {
-                        entry.insert(self.fingerprints(*segment).await.unwrap_or_default());
-                    }
-                }
-                if read[&(backend, *last.0)]
-                    .compare(&read[&(other_backend, *other.0)])
-                    .has_forked
-                {
-                    pairs.extend([(backend, other_backend), (other_backend, backend)]);
-                }
+                comparisons.push([(backend, *last), (other_backend, *other)]);
+            }
+        }
+
+        let compared = comparisons.iter().flatten();
+        let distinct: BTreeMap<_, _> = compared
+            .map(|&(holder, (name, copy))| ((*name, holder), (name, copy)))
+            .collect();
+        let reads = distinct
+            .into_iter()
+            .map(|(key, segment)| async move { (key, self.fingerprints(segment).await.unwrap_or_default()) });
+        let read: BTreeMap<_, _> = stream::iter(reads)
+            .buffer_unordered(READS_AT_ONCE)
+            .collect()
+            .await;
+
+        let mut pairs = BTreeSet::new();
+        for [(backend, (last, _)), (other_backend, (other, _))] in comparisons {
+            if read[&(*last, backend)]
+                .compare(&read[&(*other, other_backend)])
+                .has_forked
+            {
+                pairs.extend([(backend, other_backend), (other_backend, backend)]);
             }
         }
         pairs
@@ -120,5 +134,44 @@ impl Reader<'_> {
     async fn fingerprints(&self, (name, copy): SegmentCopy<'_>) -> Option<LogFingerprints> {
         let segment = self.segment(name, std::slice::from_ref(copy)).await.ok()?;
         segment.fingerprints().ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use node_backend::fault::{Fault, Faulty, Script, When};
+    use node_backend::memory::MemoryBackend;
+    use node_backend::{KeyPrefix, Operation};
+    use node_crypto::ClusterSecret;
+    use node_storage::testing::bytes;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn last_segments_are_read_together() {
+        let script = Script::seeded(1);
+        let stall = script.on(Operation::Get, When::Always, Fault::Stall);
+        let copies = ["a", "b", "c"].map(|name| FileCopy {
+            backend: Arc::new(Faulty::new(
+                MemoryBackend::new(BackendName::new(name).unwrap()),
+                script.clone(),
+            )),
+            folder: KeyPrefix::root(),
+            size: 1,
+        });
+        let mut stored = Stored::default();
+        stored
+            .files
+            .insert(Name::parse("1-1-9.0.log").unwrap(), copies.into());
+        let secret = ClusterSecret::new(bytes(1, 32).as_ref().try_into().unwrap()).unwrap();
+        let reader = Reader::new(&stored, secret, &drop).await;
+        tokio::select! {
+            histories = Box::pin(reader.histories(1)) => panic!("{histories:?}"),
+            sent = timeout(Duration::from_secs(30), script.until_fired(stall, 3)) => sent.unwrap(),
+        }
     }
 }
