@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use rocksdb::{DB, DBCompressionType, Direction, IteratorMode, LogLevel, Options};
+use rocksdb::{DB, DBCompressionType, Direction, IteratorMode, LogLevel, Options, WriteBatch};
 
 use crate::directory::{SCRATCH, files};
 use crate::error::Error;
@@ -58,6 +58,18 @@ impl Scratch {
             .map_err(failed(&self.path))
     }
 
+    /// Writes rows without values, all in one system call.
+    ///
+    /// # Errors
+    /// The disk fails or is full.
+    pub fn put_keys(&self, table: u8, keys: &[Vec<u8>]) -> Result<(), Error> {
+        let mut batch = WriteBatch::default();
+        for key in keys {
+            batch.put(whole_key(table, key), b"");
+        }
+        self.db.write(batch).map_err(failed(&self.path))
+    }
+
     /// Removes all rows of a table.
     ///
     /// # Errors
@@ -101,5 +113,22 @@ fn failed(path: &Path) -> impl FnOnce(rocksdb::Error) -> Error {
     move |error| Error::Database {
         path: path.to_owned(),
         message: error.into_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_of_keys_outlives_the_process() {
+        let folder = tempfile::tempdir().unwrap();
+        let scratch = Scratch::open(folder.path()).unwrap();
+        scratch.put_keys(1, &[]).unwrap();
+        scratch.put_keys(1, &[b"b".to_vec(), b"a".to_vec()]).unwrap();
+        drop(scratch);
+        let scratch = Scratch::open(folder.path()).unwrap();
+        let keys = Vec::from_iter(scratch.rows(1, &[]).map(|row| row.unwrap().0));
+        assert_eq!(keys, [b"a".to_vec(), b"b".to_vec()]);
     }
 }

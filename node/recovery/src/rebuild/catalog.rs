@@ -210,9 +210,14 @@ impl Catalog {
     }
 
     pub(crate) fn add_listed(&self, listed: &Listed) -> Result<(), RebuildError> {
-        Ok(self
-            .0
-            .put(LISTED, &replica_key(listed.key.blob, &listed.address()), &[])?)
+        self.add_all_listed(std::slice::from_ref(listed))
+    }
+
+    pub(crate) fn add_all_listed(&self, all: &[Listed]) -> Result<(), RebuildError> {
+        let keys = all
+            .iter()
+            .map(|listed| replica_key(listed.key.blob, &listed.address()));
+        Ok(self.0.put_keys(LISTED, &Vec::from_iter(keys))?)
     }
 
     pub(crate) fn add_replica(&self, listed: &Listed, copy: &NewBlob) -> Result<(), RebuildError> {
@@ -230,6 +235,11 @@ impl Catalog {
         };
         let key = replica_key(blob.blob, &shard.replica.address());
         Ok(self.0.put(SHARDS, &key, &row.encode_to_vec())?)
+    }
+
+    /// Whether any blob has [`shards`](Self::shards).
+    pub(crate) fn has_shards(&self) -> Result<bool, RebuildError> {
+        Ok(self.0.rows(SHARDS, &[]).next().transpose()?.is_some())
     }
 
     /// The shards that no backup knows, each with its description of the blob.

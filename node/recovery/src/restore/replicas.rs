@@ -88,8 +88,11 @@ async fn add_page(
     draft: &mut Draft,
     report: &Report<'_>,
 ) -> Result<u64, RebuildError> {
+    let mut replicas = Vec::new();
     let mut unidentified = Vec::new();
     let mut unknown = Vec::new();
+    // Keys sort by incarnation, so most have that of their predecessor.
+    let mut adopted = None;
     for listed in page.iter().filter_map(|entry| source.attempt(entry)) {
         let record = queries::blob(&backup.view, listed.key.blob)?;
         let Some(content) = record.as_ref().and_then(|record| record.content.as_ref()) else {
@@ -104,15 +107,18 @@ async fn add_page(
         let expected = known.map_or(content.stored, |replica| replica.stored(content));
         let may_be_new_shard = known.is_none() && has_shard_length(&listed, content);
         let is_plausible = may_be_new_shard || listed.size == expected;
-        if !is_plausible || !draft.adopt_incarnation(listed.key.incarnation)? {
+        let incarnation = listed.key.incarnation;
+        if !is_plausible || (adopted != Some(incarnation) && !draft.adopt_incarnation(incarnation)?) {
             continue;
         }
+        adopted = Some(incarnation);
         if may_be_new_shard {
             unidentified.push((listed, content.clone()));
         } else {
-            catalog.add_listed(&listed)?;
+            replicas.push(listed);
         }
     }
+    catalog.add_all_listed(&replicas)?;
     identify(source, &unidentified, catalog, report).await?;
     if let Some(left_out) = left_out {
         left_out.add(source, &unknown, backup, catalog).await?;
@@ -129,6 +135,7 @@ pub(super) fn update(
     catalog: &Catalog,
     draft: &mut Draft,
 ) -> Result<u64, RebuildError> {
+    let has_later_shards = catalog.has_shards()?;
     let mut added = 0;
     for row in rows::live_blobs(&draft.view()) {
         let (blob, record) = row?;
@@ -142,7 +149,9 @@ pub(super) fn update(
                 draft.apply(RecoveryStep::ForgetReplica(blob, replica.address()), blob)?;
             }
         }
-        added += shards::add(draft, blob, later_shards(catalog, blob, &record)?)?;
+        if has_later_shards {
+            added += shards::add(draft, blob, later_shards(catalog, blob, &record)?)?;
+        }
         found.retain(|address| record.replica(address).is_none());
         // A backend holds one replica, and a later attempt may have replaced a damaged one.
         found.sort_by_key(|address| (address.incarnation, address.epoch, address.attempt));
