@@ -10,6 +10,7 @@
 
 mod clocks;
 mod disk_gauge;
+mod extra_slots;
 pub mod jobs;
 pub mod keys;
 pub mod lock_text;

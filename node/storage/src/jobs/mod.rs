@@ -248,7 +248,7 @@ struct Shared {
     cluster: ClusterId,
     incarnation: Incarnation,
     times: JobTimes,
-    extra_slots: Arc<repair::ExtraSlots>,
+    extra_slots: Arc<crate::extra_slots::ExtraSlots>,
     /// The copies that must leave the last quarter of each budget.
     outage_copies: Arc<repair::CostsInFlight>,
     ages: Arc<EntryAges>,
@@ -270,6 +270,7 @@ impl Shared {
         mpsc::Receiver<SuspectReport>,
     ) {
         let shared = Self {
+            extra_slots: Arc::clone(&parts.gateway.extra_slots),
             gateway: parts.gateway,
             metadata: parts.metadata,
             backends: parts.backends,
@@ -281,7 +282,6 @@ impl Shared {
             cluster: parts.cluster,
             incarnation: parts.incarnation,
             times: parts.times,
-            extra_slots: Arc::default(),
             outage_copies: Arc::default(),
             ages: Arc::default(),
             stuck: Arc::default(),

@@ -31,6 +31,7 @@ use super::reads::body::ObjectBody;
 use super::reads::read::ObjectHandle;
 use super::reads::read_ahead::ReadAheadTable;
 use super::writes::lock_clock::LockClock;
+use crate::extra_slots::ExtraSlots;
 use crate::keys::BucketKeys;
 use crate::metadata::{Barrier, Metadata, RequestView};
 use crate::replicas::{Backends, BlobReader, BlobWriter};
@@ -83,6 +84,7 @@ pub struct Gateway {
     pub(crate) rules: Arc<RuleCache>,
     pub(crate) lock_clock: Arc<LockClock>,
     pub(super) read_ahead: Arc<ReadAheadTable>,
+    pub(crate) extra_slots: Arc<ExtraSlots>,
 }
 
 impl Gateway {
@@ -96,6 +98,7 @@ impl Gateway {
             rules: Arc::default(),
             lock_clock: Arc::default(),
             read_ahead: Arc::default(),
+            extra_slots: Arc::default(),
         }
     }
 

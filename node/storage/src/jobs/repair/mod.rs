@@ -11,7 +11,6 @@ mod baseline;
 mod claims;
 mod coding;
 mod costs;
-mod extra_slots;
 mod forecast;
 mod goals;
 mod in_flight;
@@ -35,9 +34,6 @@ mod worker_pool;
 
 pub(super) use advice::rebalance_advice;
 pub(super) use claims::BlobClaims;
-pub(super) use extra_slots::ExtraSlots;
-#[cfg(test)]
-pub(super) use extra_slots::SmallTransfer;
 
 pub use costs::{Costs, confirmed_put_cost, preview_costs};
 pub use goals::goals;

@@ -24,13 +24,13 @@ use tokio::time::Instant;
 
 use self::last_quarter::Admission;
 pub(super) use self::last_quarter::LastQuarter;
-use super::extra_slots::{ExtraSlot, SmallTransfer};
 use super::pacer::Pacer;
 use super::share::with_verifications;
 use super::slots::{SLOT, TransferSlots};
 use super::transfer::{BlobTransfer, CopyError, file_of};
 use super::urgent::UrgentWorkGuard;
 use super::worker_pool::RepairContext;
+use crate::extra_slots::{ExtraSlot, SmallTransfer};
 use crate::jobs::{JobError, Pass};
 use crate::replicas::SuspectReport;
 

@@ -9,8 +9,8 @@ use raft_types::records::BlobRecord;
 use tokio::time::Instant;
 
 use super::RepairTask;
+use crate::extra_slots::SmallTransfer;
 use crate::jobs::JobError;
-use crate::jobs::repair::extra_slots::SmallTransfer;
 use crate::jobs::repair::slots::{self, SLOT, SMALL_BYTES, WeightedSlots};
 
 /// A plan is kept after a shorter wait for an extra slot. A new plan often has another target, and would wait again.

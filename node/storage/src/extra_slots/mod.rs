@@ -50,16 +50,16 @@ const TASKS: usize = 2 * (MEMORY / OVERHEAD) as usize;
 
 /// A copy or verification that may use an extra slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::jobs) struct SmallTransfer {
+pub(crate) struct SmallTransfer {
     /// The providers that it reads or writes, sorted.
-    pub(in crate::jobs) providers: Vec<BackendId>,
-    pub(in crate::jobs) bytes: u64,
+    pub(crate) providers: Vec<BackendId>,
+    pub(crate) bytes: u64,
 }
 
 impl SmallTransfer {
     /// `None` unless the action moves a small file, involves a provider, and is far from all budgets. The check of a
     /// budget reserves nothing, so many transfers at once could all pass it and then fail half done.
-    pub(super) fn of(backends: &Backends, action: &Action, record: &BlobRecord) -> Option<Self> {
+    pub(crate) fn of(backends: &Backends, action: &Action, record: &BlobRecord) -> Option<Self> {
         if !matches!(action, Action::Step(_)) {
             return None;
         }
@@ -84,7 +84,7 @@ impl SmallTransfer {
 
 /// The extra slots that all of a node's jobs share.
 #[derive(Debug)]
-pub(in crate::jobs) struct ExtraSlots {
+pub(crate) struct ExtraSlots {
     /// By [`SmallTransfer::providers`], so that a failing provider does not slow the transfers between others.
     queues: Mutex<BTreeMap<Vec<BackendId>, Arc<Queue>>>,
     memory: BodyMemory,
@@ -104,8 +104,8 @@ struct Queue {
 
 /// The right to run one small transfer.
 #[derive(Debug)]
-pub(super) struct ExtraSlot {
-    pub(super) transfer: SmallTransfer,
+pub(crate) struct ExtraSlot {
+    pub(crate) transfer: SmallTransfer,
     _memory: [Taken; 2],
     _connections: Vec<OwnedSemaphorePermit>,
     /// Dropped last, so that the waiters it wakes find the rest released.
@@ -140,7 +140,7 @@ impl Default for ExtraSlots {
 
 impl ExtraSlots {
     /// Waits for a slot, possibly forever. Holds no memory or connection meanwhile, and is safe to cancel.
-    pub(super) async fn acquire(
+    pub(crate) async fn acquire(
         &self,
         transfer: &SmallTransfer,
         backends: &Backends,
@@ -162,24 +162,24 @@ impl ExtraSlots {
     }
 
     /// Replaces the task slot of a task with an extra slot, so that its pool can start the next task.
-    pub(super) fn try_task_slot(&self) -> Option<OwnedSemaphorePermit> {
+    pub(crate) fn try_task_slot(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.tasks).try_acquire_owned().ok()
     }
 
     /// Records that the backends served a transfer, in a slot of either kind.
-    pub(in crate::jobs) fn record_success(&self, transfer: &SmallTransfer, took: Duration) {
+    pub(crate) fn record_success(&self, transfer: &SmallTransfer, took: Duration) {
         self.queue(transfer).window.lock().succeed(took, Instant::now());
         self.changed.notify_waiters();
     }
 
     /// Records that a backend failed or throttled a transfer, in a slot of either kind.
-    pub(super) fn record_failure(&self, transfer: &SmallTransfer) {
+    pub(crate) fn record_failure(&self, transfer: &SmallTransfer) {
         self.queue(transfer).window.lock().fail(Instant::now());
     }
 
     /// How many extra slots the transfer's providers may have now.
     #[cfg(test)]
-    pub(in crate::jobs) fn window(&self, transfer: &SmallTransfer) -> usize {
+    pub(crate) fn window(&self, transfer: &SmallTransfer) -> usize {
         self.queue(transfer).window.lock().size(Instant::now())
     }
 
