@@ -42,6 +42,9 @@ const MEMORY: u64 = 16 << 20;
 /// with a nearby provider, the transfers that are not pausing would still take all of the leader's CPU.
 const RATE_BESIDE_CLIENTS: f64 = MEMORY as f64;
 
+/// How far ahead starts are reserved at that rate.
+const MAX_BACKLOG: Duration = Duration::from_secs(1);
+
 /// The connections that the regular slots of `repair` and `replicate` may use.
 const REGULAR_CONNECTIONS: usize = 10;
 
@@ -148,6 +151,9 @@ impl ExtraSlots {
     ) -> ExtraSlot {
         let queue = self.queue(transfer);
         let _head = queue.head.lock().await;
+        if backends.pace().current_share() < 1.0 {
+            self.wait_for_backlog().await;
+        }
         if let Some(start) = self.reserve_start(transfer, backends.pace().current_share()) {
             sleep_until(start).await;
         }
@@ -185,6 +191,14 @@ impl ExtraSlots {
 
     fn queue(&self, transfer: &SmallTransfer) -> Arc<Queue> {
         Arc::clone(self.queues.lock().entry(transfer.providers.clone()).or_default())
+    }
+
+    /// A waiter that takes a regular slot leaves its start unused. Fast regular slots would reserve hours ahead.
+    async fn wait_for_backlog(&self) {
+        let next = *self.next_start.lock();
+        if let Some(next) = next.filter(|next| *next > Instant::now() + MAX_BACKLOG) {
+            sleep_until(next - MAX_BACKLOG).await;
+        }
     }
 
     /// When the transfer may start; `None` if it need not yield to clients.

@@ -162,3 +162,17 @@ async fn an_unused_window_closes() {
     node.slots.record_success(&node.transfer, COPY);
     assert_eq!(node.slots.window(&node.transfer), 7);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_nearby_provider_delays_no_later_transfers() {
+    let node = Node::small();
+    let background = BackgroundSettings {
+        share: 0.6,
+        ..BackgroundSettings::default()
+    };
+    node.backends.pace().configure(background);
+    node.backends.pace().set_clients_active(true);
+    node.run(5, |_| Some(Duration::from_millis(5))).await;
+    let distant = node.run(3, |_| Some(COPY)).await;
+    assert!(distant.peak.get() > 10 * REGULAR, "{distant:?}");
+}
