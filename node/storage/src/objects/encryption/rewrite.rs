@@ -13,7 +13,7 @@ use raft_types::{BlobId, BucketId, Command, ETag, ObjectKey, Outcome, PartNumber
 use super::customer_key::Layered;
 use crate::objects::errors::{execute_failed, read_failed, state_fault, unexpected};
 use crate::objects::gateway::Gateway;
-use crate::objects::reads::body::{decoding_memory, source_memory};
+use crate::objects::reads::body::{decoding_memory, plain_source_memory, source_memory};
 use crate::objects::sites::late;
 use crate::objects::translate;
 use crate::objects::writes::copy_source::{ReadFailure, copy_source};
@@ -259,6 +259,10 @@ impl Gateway {
         let user_metadata = translate::port_metadata(None, &object.metadata).user;
         // The copy of external content is ordered after its import.
         let read_index = object.version.index.saturating_sub(replaces.is_some().into());
+        let read_memory = match object.content {
+            Content::External(_) => plain_source_memory(body.length()),
+            _ => source_memory(body.length()),
+        };
         let facts = WriteTarget {
             bucket,
             record,
@@ -275,7 +279,7 @@ impl Gateway {
                 time: object.modified,
             },
             computed: None,
-            source_memory: source_memory(body.length()) + extra_memory,
+            source_memory: read_memory + extra_memory,
         };
         let written = self.write_body(&USER.into(), &facts, body, route, None).await;
         let (body, _) = written.map_err(|refusal| match Error::from(refusal) {

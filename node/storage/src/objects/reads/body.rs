@@ -242,6 +242,11 @@ pub(crate) fn source_memory(length: u64) -> u64 {
     length.saturating_mul(2).min(budget::streamed_get() + UNSENT) + (2 << MOST_CHUNK_LOG2)
 }
 
+/// Like [`source_memory`], for a plain object at a store, which has no chunks to open. Never 0, which means no copy.
+pub(crate) fn plain_source_memory(length: u64) -> u64 {
+    source_memory(length).min(length.saturating_mul(2)).max(1)
+}
+
 /// The memory that reading `pieces` one after the other needs in addition to [`source_memory`].
 pub(crate) fn decoding_memory<'a>(pieces: impl IntoIterator<Item = &'a PieceRead>) -> u64 {
     pieces

@@ -22,7 +22,7 @@ use crate::objects::encryption::rewrite::RewriteError;
 use crate::objects::errors::{execute_failed, state_fault, store_failed, unexpected};
 use crate::objects::gateway::Gateway;
 use crate::objects::memory::UserBudget;
-use crate::objects::reads::body::{ObjectBody, source_memory};
+use crate::objects::reads::body::{ObjectBody, plain_source_memory};
 use crate::objects::writes::footer::headers_of_footer;
 
 /// Opens backends and remotes as stores of plain objects.
@@ -275,9 +275,7 @@ impl External {
     }
 
     pub(crate) async fn open(&self, budget: &UserBudget, range: ByteRange) -> Result<ObjectBody, Error> {
-        let memory = budget
-            .take(source_memory(range.length).min(2 * range.length))
-            .await?;
+        let memory = budget.take(plain_source_memory(range.length)).await?;
         let pieces = self
             .read(range.offset, range.length)
             .await
