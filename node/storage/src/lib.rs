@@ -28,4 +28,5 @@ pub mod testing;
 mod unavailable;
 pub mod usage;
 
+pub use extra_slots::ObjectSlots;
 pub use tables::rows;

@@ -142,3 +142,14 @@ pub struct Version {
     /// When it was written, in milliseconds since 1970.
     pub modified_ms: u64,
 }
+
+impl Version {
+    /// The bytes of all these versions.
+    #[must_use]
+    pub fn total_size(versions: &[Self]) -> u64 {
+        versions
+            .iter()
+            .map(|version| version.size)
+            .fold(0, u64::saturating_add)
+    }
+}

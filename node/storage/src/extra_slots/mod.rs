@@ -1,4 +1,4 @@
-//! Slots beyond `replication.concurrency` for small transfers to and from providers.
+//! Slots beyond the regular concurrency of repair, and of [`ObjectSlots`], for small transfers to and from providers.
 //!
 //! A small copy spends its time in three round trips, so 200 copies a second at 200 ms need 120 in flight. A task
 //! waits for a regular slot and an extra one at once, and takes the first. Extra slots may therefore be withheld
@@ -6,9 +6,11 @@
 //!
 //! - The congestion [`Window`] of the transfer's providers is not full.
 //! - Its memory is spare body memory, and all extra slots together hold at most [`MEMORY`].
+//! - The body memory that the transfers will reserve by themselves is at most a quarter of the budget.
 //! - Background work stays within half of each provider's `max_connections`.
 //! - Beside clients, transfers start no faster than [`RATE_BESIDE_CLIENTS`] allows.
 
+mod objects;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -20,11 +22,12 @@ use std::time::Duration;
 use node_backend::{BodyMemory, Taken};
 use node_planner::repair::Action;
 use parking_lot::Mutex;
-use raft_types::BackendId;
 use raft_types::records::BlobRecord;
+use raft_types::{BackendId, BackendName};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
+pub use self::objects::ObjectSlots;
 use self::window::Window;
 use crate::objects::BodyBudget;
 use crate::replicas::Backends;
@@ -42,7 +45,7 @@ const MEMORY: u64 = 16 << 20;
 /// with a nearby provider, the transfers that are not pausing would still take all of the leader's CPU.
 const RATE_BESIDE_CLIENTS: f64 = MEMORY as f64;
 
-/// How far ahead starts are reserved at that rate.
+/// How far ahead repair reserves starts at that rate.
 const MAX_BACKLOG: Duration = Duration::from_secs(1);
 
 /// The connections that the regular slots of `repair` and `replicate` may use.
@@ -56,7 +59,11 @@ const TASKS: usize = 2 * (MEMORY / OVERHEAD) as usize;
 pub(crate) struct SmallTransfer {
     /// The providers that it reads or writes, sorted.
     pub(crate) providers: Vec<BackendId>,
+    /// The backend or remote whose plain objects it reads or writes.
+    pub(crate) store: Option<BackendName>,
     pub(crate) bytes: u64,
+    /// The body memory that it reserves by itself once it runs.
+    pub(crate) working_memory: u64,
 }
 
 impl SmallTransfer {
@@ -77,7 +84,12 @@ impl SmallTransfer {
             involved.partition(|backend| backends.allows_extra(*backend));
         providers.sort_unstable();
         providers.dedup();
-        (!providers.is_empty() && backends.are_disks(others.into_iter())).then_some(Self { providers, bytes })
+        (!providers.is_empty() && backends.are_disks(others.into_iter())).then_some(Self {
+            providers,
+            store: None,
+            bytes,
+            working_memory: 0,
+        })
     }
 
     fn memory(&self) -> u64 {
@@ -88,15 +100,19 @@ impl SmallTransfer {
 /// The extra slots that all of a node's jobs share.
 #[derive(Debug)]
 pub(crate) struct ExtraSlots {
-    /// By [`SmallTransfer::providers`], so that a failing provider does not slow the transfers between others.
-    queues: Mutex<BTreeMap<Vec<BackendId>, Arc<Queue>>>,
+    /// By providers and store, so that a failing provider does not slow the transfers between others.
+    queues: Mutex<BTreeMap<QueueKey, Arc<Queue>>>,
     memory: BodyMemory,
+    /// The sum of [`SmallTransfer::working_memory`].
+    working_memory: BodyMemory,
     tasks: Arc<Semaphore>,
     /// When the next transfer may start beside clients.
     next_start: Mutex<Option<Instant>>,
     /// Notified when a slot is released or a window has changed.
     changed: Arc<Notify>,
 }
+
+type QueueKey = (Vec<BackendId>, Option<BackendName>);
 
 #[derive(Debug, Default)]
 struct Queue {
@@ -109,7 +125,7 @@ struct Queue {
 #[derive(Debug)]
 pub(crate) struct ExtraSlot {
     pub(crate) transfer: SmallTransfer,
-    _memory: [Taken; 2],
+    _memory: [Taken; 3],
     _connections: Vec<OwnedSemaphorePermit>,
     /// Dropped last, so that the waiters it wakes find the rest released.
     _in_flight: InFlight,
@@ -134,6 +150,7 @@ impl Default for ExtraSlots {
         Self {
             queues: Mutex::default(),
             memory: BodyMemory::new(MEMORY),
+            working_memory: BodyMemory::unbounded(),
             tasks: Arc::new(Semaphore::new(TASKS)),
             next_start: Mutex::default(),
             changed: Arc::default(),
@@ -149,10 +166,22 @@ impl ExtraSlots {
         backends: &Backends,
         budget: &BodyBudget,
     ) -> ExtraSlot {
+        self.acquire_within(MAX_BACKLOG, transfer, backends, budget).await
+    }
+
+    /// Like [`acquire`](Self::acquire), and reserves a start at most `backlog` ahead. A cancelled waiter leaves its
+    /// start unused, which delays the waiters of all queues. With no backlog, that is at most one start.
+    async fn acquire_within(
+        &self,
+        backlog: Duration,
+        transfer: &SmallTransfer,
+        backends: &Backends,
+        budget: &BodyBudget,
+    ) -> ExtraSlot {
         let queue = self.queue(transfer);
         let _head = queue.head.lock().await;
         if backends.pace().current_share() < 1.0 {
-            self.wait_for_backlog().await;
+            self.wait_for_backlog(backlog).await;
         }
         if let Some(start) = self.reserve_start(transfer, backends.pace().current_share()) {
             sleep_until(start).await;
@@ -190,14 +219,15 @@ impl ExtraSlots {
     }
 
     fn queue(&self, transfer: &SmallTransfer) -> Arc<Queue> {
-        Arc::clone(self.queues.lock().entry(transfer.providers.clone()).or_default())
+        let key = (transfer.providers.clone(), transfer.store.clone());
+        Arc::clone(self.queues.lock().entry(key).or_default())
     }
 
     /// A waiter that takes a regular slot leaves its start unused. Fast regular slots would reserve hours ahead.
-    async fn wait_for_backlog(&self) {
+    async fn wait_for_backlog(&self, backlog: Duration) {
         let next = *self.next_start.lock();
-        if let Some(next) = next.filter(|next| *next > Instant::now() + MAX_BACKLOG) {
-            sleep_until(next - MAX_BACKLOG).await;
+        if let Some(next) = next.filter(|next| *next > Instant::now() + backlog) {
+            sleep_until(next - backlog).await;
         }
     }
 
@@ -225,8 +255,16 @@ impl ExtraSlots {
         if queue.window.lock().is_full(Instant::now()) {
             return None;
         }
+        let working = self.working_memory.try_take(transfer.working_memory)?;
+        if transfer.working_memory > 0 && self.working_memory.in_use() > budget.size() / 4 {
+            return None;
+        }
         let bytes = transfer.memory();
-        let memory = [self.memory.try_take(bytes)?, budget.take_spare_for_job(bytes)?];
+        let memory = [
+            self.memory.try_take(bytes)?,
+            budget.take_spare_for_job(bytes)?,
+            working,
+        ];
         let connections = backends.try_reserve_connections(&transfer.providers, REGULAR_CONNECTIONS)?;
         queue.window.lock().in_flight += 1;
         Some(ExtraSlot {

@@ -39,7 +39,9 @@ impl Node {
             budget: BodyBudget::new(BodyMemory::new(body_memory)),
             transfer: SmallTransfer {
                 providers: vec![BackendId(1)],
+                store: None,
                 bytes,
+                working_memory: 0,
             },
         }
     }
@@ -175,4 +177,38 @@ async fn a_nearby_provider_delays_no_later_transfers() {
     node.run(5, |_| Some(Duration::from_millis(5))).await;
     let distant = node.run(3, |_| Some(COPY)).await;
     assert!(distant.peak.get() > 10 * REGULAR, "{distant:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn cancelled_waiters_without_a_backlog_do_not_delay_repair() {
+    let node = Node::small();
+    let background = BackgroundSettings {
+        share: 0.6,
+        ..BackgroundSettings::default()
+    };
+    node.backends.pace().configure(background);
+    node.backends.pace().set_clients_active(true);
+    let nearby = SmallTransfer {
+        providers: Vec::new(),
+        ..node.transfer.clone()
+    };
+    // A regular slot is free every millisecond.
+    let migration = async {
+        for _ in 0..4000 {
+            let slot = node
+                .slots
+                .acquire_within(Duration::ZERO, &nearby, &node.backends, &node.budget);
+            let _ = timeout(Duration::from_millis(1), slot).await;
+        }
+    };
+    let (repair, ()) = tokio::join!(node.run(4, |_| Some(COPY)), migration);
+    assert!(repair.peak.get() > 5 * REGULAR, "{repair:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn working_memory_stays_within_a_quarter_of_the_budget() {
+    let mut node = Node::small();
+    node.transfer.working_memory = 2 << 20;
+    let counts = node.run(5, |_| Some(COPY)).await;
+    assert_eq!(counts.peak.get(), REGULAR + 6);
 }

@@ -133,6 +133,10 @@ impl BodyBudget {
         }
     }
 
+    pub(crate) fn size(&self) -> u64 {
+        self.memory.size()
+    }
+
     /// Bytes that are taken.
     pub fn in_use(&self) -> u64 {
         self.memory.in_use()

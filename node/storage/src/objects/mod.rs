@@ -48,6 +48,7 @@ pub use permissions::sessions::{SessionIssuer, SessionRequest, WebIdentity, poli
 pub use reads::alias;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use reads::body::ObjectBody;
+pub(crate) use reads::body::{plain_source_memory, source_memory};
 pub(crate) use sites::peer_checks;
 pub use sites::replication_report::differing;
 pub use sites::site_handler;

@@ -135,6 +135,10 @@ impl Backends {
         self.extra_requests.is_off.store(!is_on, Ordering::Relaxed);
     }
 
+    pub(crate) fn has_extra_requests(&self) -> bool {
+        !self.extra_requests.is_off.load(Ordering::Relaxed)
+    }
+
     /// Records the `server.backend_timeout` of the adapters, which the blobs of a cut body must stay well within.
     pub fn set_backend_timeout(&self, timeout: Duration) {
         *self.extra_requests.backend_timeout.lock() = Some(timeout);
@@ -206,7 +210,7 @@ impl Backends {
 
     /// The backend's account, if the setting is on, it is a provider, and `cost` would leave no budget tight.
     fn account_for_extra(&self, id: BackendId, cost: Counts) -> Result<Arc<Account>, ExtraRefusal> {
-        if self.extra_requests.is_off.load(Ordering::Relaxed) {
+        if !self.has_extra_requests() {
             return Err(ExtraRefusal::NotApplicable);
         }
         let provider = self.get(id).filter(|attached| self.is_provider(attached));

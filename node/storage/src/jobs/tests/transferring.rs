@@ -34,6 +34,10 @@ fn store_name() -> BackendName {
 struct TestStore {
     directory: Directory,
     heads: AtomicUsize,
+    /// How long each HEAD takes.
+    round_trip: Mutex<Duration>,
+    running_heads: AtomicUsize,
+    peak_heads: AtomicUsize,
     /// While set, PUTs are denied and logged, each with the number that were already running.
     denied_puts: Mutex<Option<Vec<usize>>>,
     running_puts: AtomicUsize,
@@ -68,6 +72,13 @@ impl PlainStore for TestStore {
 
     fn head<'a>(&'a self, key: &'a str) -> Reply<'a, Head> {
         Box::pin(async move {
+            let round_trip = *self.round_trip.lock();
+            if !round_trip.is_zero() {
+                let running = self.running_heads.fetch_add(1, Ordering::Relaxed) + 1;
+                self.peak_heads.fetch_max(running, Ordering::Relaxed);
+                tokio::time::sleep(round_trip).await;
+                self.running_heads.fetch_sub(1, Ordering::Relaxed);
+            }
             if self.heads.fetch_add(1, Ordering::Relaxed) % 10 == 9 {
                 let kind = ErrorKind::Throttled { retry_after: None };
                 return Err(Error::new(kind, Operation::Head, &Arc::new(store_name())));
@@ -154,6 +165,9 @@ impl Fixture {
         let store = Arc::new(TestStore {
             directory: Directory::new(store_name(), folder.path().to_owned()),
             heads: AtomicUsize::new(0),
+            round_trip: Mutex::default(),
+            running_heads: AtomicUsize::new(0),
+            peak_heads: AtomicUsize::new(0),
             denied_puts: Mutex::default(),
             running_puts: AtomicUsize::new(0),
             details: Mutex::default(),
@@ -194,6 +208,20 @@ impl Fixture {
         let file = fs::File::open(self.path(key)).unwrap();
         file.set_modified(UNIX_EPOCH + Duration::from_secs(1_000_000_000))
             .unwrap();
+    }
+
+    /// Makes the store a distant one with this many files.
+    fn fill_distant(&self, files: u64, size: usize) {
+        *self.store.round_trip.lock() = Duration::from_millis(50);
+        for number in 0..files {
+            self.write(&number.to_string(), &"x".repeat(size));
+        }
+    }
+
+    /// The most HEADs that have run at once since the last call. The next nine are not throttled.
+    fn take_peak(&self) -> usize {
+        self.store.heads.store(0, Ordering::Relaxed);
+        self.store.peak_heads.swap(0, Ordering::Relaxed)
     }
 
     async fn start(&self) -> TransferProgress {
@@ -339,6 +367,43 @@ async fn throttled_objects_are_copied_once() {
     assert_eq!(fixture.start().await.listed.objects, 20);
     assert_eq!(fixture.store.heads.load(Ordering::Relaxed), 0);
     fixture.finish().await;
+}
+
+#[tokio::test]
+async fn small_objects_are_migrated_in_extra_slots() {
+    let fixture = Fixture::migration().await;
+    fixture.fill_distant(40, 100);
+    let progress = fixture.start().await;
+    assert_eq!((progress.copied.objects, progress.skipped), (40, 0));
+    assert!(fixture.take_peak() > 8);
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn small_objects_are_exported_in_extra_slots() {
+    let mut fixture = Fixture::migration().await;
+    fixture.source.spec.is_export = true;
+    fixture.fill_distant(0, 0);
+    for key in 0..40 {
+        fixture.world.put(&key.to_string(), &"text".into()).await.unwrap();
+    }
+    let progress = fixture.start().await;
+    assert_eq!((progress.copied.objects, progress.skipped), (40, 0));
+    assert!(fixture.take_peak() > 8);
+    fixture.finish().await;
+}
+
+#[tokio::test]
+async fn extra_slots_need_small_objects_and_extra_requests() {
+    for (size, has_extra_requests) in [(300_000, true), (100, false)] {
+        let fixture = Fixture::migration().await;
+        let backends = &fixture.world.gateway.parts.backends;
+        backends.set_extra_requests(has_extra_requests);
+        fixture.fill_distant(20, size);
+        assert_eq!(fixture.start().await.copied.objects, 20);
+        assert!(fixture.take_peak() <= 8, "{size} bytes");
+        fixture.finish().await;
+    }
 }
 
 #[tokio::test]

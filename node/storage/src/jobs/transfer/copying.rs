@@ -42,7 +42,11 @@ impl Run {
         if row.is_cancelled {
             return self.cancel(keys).await;
         }
-        let settled = self.for_each(keys.clone(), &mut step.skipped, |key| async move {
+        let size_of = |key: &str| {
+            let object = self.external(&object_key(key).ok()?).ok()??;
+            Some(if copies { object.size } else { 0 })
+        };
+        let settled = self.for_each(keys.clone(), &mut step.skipped, size_of, |key| async move {
             let key = object_key(&key)?;
             let is_deleted = row.spec.deletes && self.repeat_deletion(&key).await?;
             if copies {
@@ -177,7 +181,12 @@ impl Run {
             }
         }
         step.next = page.next.and(keys.last().cloned());
-        let written = self.for_each(keys, &mut step.skipped, |key| async move {
+        let size_of = |key: &str| {
+            let key = object_key(key).ok()?;
+            let object = queries::current(&self.shared.metadata.local(), self.key.bucket, &key).ok()??;
+            Some(object.size)
+        };
+        let written = self.for_each(keys, &mut step.skipped, size_of, |key| async move {
             let key = object_key(&key)?;
             let export = |throttle| self.source.export(&key, throttle);
             if let Some(size) = self.shared.backends.pace().run(export).await? {

@@ -81,7 +81,8 @@ impl Run {
         }
         let keys = entries.keys().cloned().collect();
         let entries = &entries;
-        let visited = self.for_each(keys, &mut step.skipped, |key| async move {
+        let size_of = |key: &str| Some(Version::total_size(entries.get(key)?));
+        let visited = self.for_each(keys, &mut step.skipped, size_of, |key| async move {
             self.visit_and_refresh(&object_key(&key)?, &entries[&key]).await
         });
         let mut found = Vec::new();
@@ -214,11 +215,16 @@ impl Run {
         }
         let keys = tags.keys().cloned().collect();
         let tags = &tags;
-        let checked = self.for_each(keys, &mut step.skipped, |key| async move {
-            let (tag, modified) = &tags[&key];
-            self.account_for(&object_key(&key)?, Some(tag.as_str()), modified.0)
-                .await
-        });
+        let checked = self.for_each(
+            keys,
+            &mut step.skipped,
+            |_| None,
+            |key| async move {
+                let (tag, modified) = &tags[&key];
+                self.account_for(&object_key(&key)?, Some(tag.as_str()), modified.0)
+                    .await
+            },
+        );
         for listed in checked.await? {
             step.progress.superseded += u64::from(matches!(listed, Listed::Superseded));
         }

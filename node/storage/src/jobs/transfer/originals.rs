@@ -65,10 +65,15 @@ impl Run {
     ) -> Result<(), RewriteError> {
         let root = &root_of(&self.source).await?;
         let sharers = &self.sharers().await?;
-        let examined = self.for_each(keys, skipped, |key| async move {
-            let candidate = self.examine(&object_key(&key)?, root, sharers).await?;
-            Ok(candidate.map(|candidate| (key, candidate)))
-        });
+        let examined = self.for_each(
+            keys,
+            skipped,
+            |_| None,
+            |key| async move {
+                let candidate = self.examine(&object_key(&key)?, root, sharers).await?;
+                Ok(candidate.map(|candidate| (key, candidate)))
+            },
+        );
         let candidates: BTreeMap<_, _> = examined.await?.into_iter().flatten().collect();
         if candidates.is_empty() {
             return Ok(());
@@ -85,12 +90,17 @@ impl Run {
         let keys = candidates.keys().cloned().collect();
         let candidates = &candidates;
         let deleted = &parking_lot::Mutex::new(Vec::new());
-        let outcome = self.for_each(keys, skipped, |key| async move {
-            if self.delete_original(&candidates[&key]).await? {
-                deleted.lock().push(key);
-            }
-            Ok(())
-        });
+        let outcome = self.for_each(
+            keys,
+            skipped,
+            |_| None,
+            |key| async move {
+                if self.delete_original(&candidates[&key]).await? {
+                    deleted.lock().push(key);
+                }
+                Ok(())
+            },
+        );
         let outcome = outcome.await;
         let deleted = std::mem::take(&mut *deleted.lock());
         self.forget(deleted, TransferChange::Forget).await?;

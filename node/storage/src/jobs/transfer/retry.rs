@@ -17,12 +17,11 @@ use tokio::time::{Instant, sleep};
 
 use super::failed_keys::{FailedKeys, PhaseKey};
 use super::run::{POLL, Run, object_key};
+use crate::extra_slots::ObjectSlots;
 use crate::jobs::scheduling::retry_limits::{LAST_QUARTER, REFUSALS_PER_BACKOFF, affords_reread};
 use crate::objects::{RewriteError, with_backoff};
 use crate::replicas::WriteRoute;
 
-/// Objects in flight.
-const CONCURRENCY: usize = 8;
 /// Tries of one object while its store responds to other requests. Throttled tries do not count.
 const TRIES: u32 = 3;
 const RETRY_DELAY: Duration = Duration::from_millis(250);
@@ -99,17 +98,22 @@ impl Run {
     }
 
     /// Does `work` for each key in any order, and adds those that it fails for to `skipped`. If the cause is not one
-    /// object, finishes the objects in flight and fails.
+    /// object, finishes the objects in flight and fails. `size_of` returns the bytes that `work` moves for a key; more
+    /// objects are in flight if that is known to be small.
     pub(super) async fn for_each<T, F>(
         &self,
         mut keys: Vec<String>,
         skipped: &mut Vec<SkippedRecord>,
+        size_of: impl Fn(&str) -> Option<u64>,
         work: impl Fn(String) -> F,
     ) -> Result<Vec<T>, RewriteError>
     where
         F: Future<Output = Result<T, RewriteError>>,
     {
         let work = &work;
+        let size_of = &size_of;
+        let slots = &ObjectSlots::new(&self.shared.gateway, Some(&self.row.spec.store));
+        let is_remote = self.source.store().await.is_ok_and(|store| !store.is_local());
         let has_failed = &AtomicBool::new(false);
         // Each retry of a page starts with another object.
         let first = self.page_failures.load(Ordering::Relaxed) % keys.len().max(1);
@@ -117,13 +121,36 @@ impl Run {
         let mut tasks = Vec::new();
         for key in keys {
             tasks.push(async move {
+                // Unchanged objects need no I/O, so nothing else would yield.
+                tokio::task::coop::consume_budget().await;
+                let size = size_of(key.as_str()).filter(|_| is_remote);
+                let observed = |key: String| slots.observe(size, is_transient, Box::pin(work(key)));
+                let mut slot = slots.acquire(size.filter(|_| self.is_first_try(&key))).await;
+                if slot.is_extra() {
+                    // A large object may have replaced it during the wait.
+                    if !has_failed.load(Ordering::Relaxed) && size_of(key.as_str()) == size {
+                        match observed(key.clone()).await {
+                            Ok(done) => return Some(Ok(Ok(done))),
+                            Err(error) if stops_all_objects(&error) => {
+                                has_failed.store(true, Ordering::Relaxed);
+                                return Some(Err(error));
+                            }
+                            Err(error) if is_permanent(&error) => {
+                                let reason = chain(&error);
+                                return Some(Ok(Err(SkippedRecord { key, reason })));
+                            }
+                            Err(_) => {}
+                        }
+                    }
+                    drop(slot);
+                    slot = slots.acquire(None).await;
+                }
                 if has_failed.load(Ordering::Relaxed) {
                     return None;
                 }
-                // Unchanged objects need no I/O, so nothing else would yield.
-                tokio::task::coop::consume_budget().await;
-                let outcome = Box::pin(self.persist(key, work)).await;
+                let outcome = Box::pin(self.persist(key, &observed)).await;
                 has_failed.fetch_or(outcome.is_err(), Ordering::Relaxed);
+                drop(slot);
                 Some(outcome)
             });
         }
@@ -135,7 +162,10 @@ impl Run {
             let Some(task) = tasks.next() else { break };
             outcomes.push(task.await);
         }
-        let rest: Vec<_> = stream::iter(tasks).buffer_unordered(CONCURRENCY).collect().await;
+        let rest: Vec<_> = stream::iter(tasks)
+            .buffer_unordered(ObjectSlots::PENDING)
+            .collect()
+            .await;
         outcomes.extend(rest);
         let mut done = Vec::new();
         for outcome in outcomes.into_iter().flatten() {
@@ -155,10 +185,7 @@ impl Run {
     where
         F: Future<Output = Result<T, RewriteError>>,
     {
-        let phase_key = PhaseKey {
-            is_listing: self.is_listing(),
-            key: key.clone(),
-        };
+        let phase_key = self.phase_key(&key);
         let earlier = self.retries.failed.lock().get(&phase_key);
         let has_one_try = earlier.is_some() || self.retries.is_refusing();
         if let Some(earlier) = earlier {
@@ -208,6 +235,19 @@ impl Run {
             }
         }
         Ok(Err(SkippedRecord { key, reason }))
+    }
+
+    fn phase_key(&self, key: &str) -> PhaseKey {
+        PhaseKey {
+            is_listing: self.is_listing(),
+            key: key.to_owned(),
+        }
+    }
+
+    /// Whether no earlier failure limits the tries of an object.
+    fn is_first_try(&self, key: &str) -> bool {
+        let has_failed = self.retries.failed.lock().get(&self.phase_key(key)).is_some();
+        !has_failed && !self.is_page_retry() && !self.retries.is_refusing()
     }
 
     fn is_listing(&self) -> bool {
@@ -275,6 +315,10 @@ fn stops_all_objects(error: &RewriteError) -> bool {
         }
         RewriteError::Failed(_) | RewriteError::Impossible(_) => false,
     }
+}
+
+fn is_transient(error: &RewriteError) -> bool {
+    !is_permanent(error)
 }
 
 fn is_permanent(error: &RewriteError) -> bool {

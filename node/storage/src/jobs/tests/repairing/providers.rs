@@ -21,7 +21,9 @@ async fn with_provider() -> World {
 fn to_provider(world: &World) -> SmallTransfer {
     SmallTransfer {
         providers: vec![world.backends[1].id],
+        store: None,
         bytes: 0,
+        working_memory: 0,
     }
 }
 
