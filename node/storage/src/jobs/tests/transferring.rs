@@ -407,6 +407,17 @@ async fn extra_slots_need_small_objects_and_extra_requests() {
 }
 
 #[tokio::test]
+async fn small_objects_are_verified_in_extra_slots() {
+    let fixture = Fixture::migration().await;
+    fixture.fill_distant(40, 100);
+    fixture.start().await;
+    fixture.take_peak();
+    assert_eq!(fixture.differences().await, "");
+    assert!(fixture.take_peak() > 8);
+    fixture.finish().await;
+}
+
+#[tokio::test]
 async fn all_symlinks_of_a_page_are_reported() {
     let fixture = Fixture::migration().await;
     let names: Vec<_> = (0..250).map(|number| format!("{number:03}")).collect();

@@ -69,7 +69,7 @@ impl Verifier {
             tag: Some(details.head.tag.clone()),
             modified_ms: details.head.modified_ms,
         });
-        let mut result = self.check(&history).await;
+        let mut result = self.check(&history, true).await;
         if result.as_ref().is_ok_and(|verdict| verdict.is_superseded) {
             result = self.check_manual_copy(history, &details).await;
         }
@@ -115,7 +115,7 @@ impl Verifier {
         }
         // Equal bytes have different ETags if they were uploaded in different parts.
         if self.reads_bytes || !pair.is_proven {
-            self.check_bytes(&key, &pair).await?;
+            self.check_bytes(&key, &pair, true).await?;
             pair.is_proven = true;
         }
         check_attributes(details, &pair.copy, self.gateway.parts.metadata.expiry_now())?;

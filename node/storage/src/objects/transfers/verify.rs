@@ -1,13 +1,14 @@
 //! Compares the source of an import or migration with its bucket.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use api_s3::port::{ByteRange, Error};
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use node_backend::plain::{Details, History, PlainStore, ScanPage, ScanQuery, Version};
-use node_backend::{Reply, backoff};
+use node_backend::{Class, Reply, backoff};
 use node_common::chain;
 use raft_machine::queries::{self, KeyWriter, Lookup, VersionListEntry, VersionStart, VersionsQuery};
 use raft_machine::{Fault, ReadTables};
@@ -22,12 +23,11 @@ use super::external::shown_etag;
 use super::lost_copies::{LOST, is_lost};
 use super::source_metadata::{check_attributes, check_headers};
 use super::{old_versions, superseded};
+use crate::extra_slots::ObjectSlots;
 use crate::objects::encryption::rewrite::RewriteError::{self, Impossible};
 use crate::objects::encryption::rewrite::USER;
 use crate::objects::gateway::Gateway;
 
-/// Keys in flight.
-const CONCURRENCY: usize = 8;
 const RETRIES: u32 = 6;
 const LONGEST_DELAY: Duration = Duration::from_secs(30);
 
@@ -120,8 +120,15 @@ impl Verifier {
         } else {
             retried(|| self.store.scan(&query)).await?.into()
         };
-        let checks: Vec<_> = page.entries.iter().map(|history| self.check(history)).collect();
-        let verdicts: Vec<_> = stream::iter(checks).buffered(CONCURRENCY).collect().await;
+        let slots = self.slots();
+        let mut checks = Vec::new();
+        for history in &page.entries {
+            checks.push(self.check_in_slot(&slots, history).boxed());
+        }
+        let verdicts: Vec<_> = stream::iter(checks)
+            .buffered(ObjectSlots::PENDING)
+            .collect()
+            .await;
 
         let mut comparison = Comparison {
             next: page.next,
@@ -144,7 +151,44 @@ impl Verifier {
         Ok(comparison)
     }
 
-    pub(crate) async fn check(&self, history: &History) -> Result<Verdict, RewriteError> {
+    fn slots(&self) -> ObjectSlots {
+        ObjectSlots::new(&self.gateway, Some(&self.spec.store))
+    }
+
+    async fn check_in_slot(&self, slots: &ObjectSlots, history: &History) -> Result<Verdict, RewriteError> {
+        let bytes = if self.reads_bytes {
+            Version::total_size(&history.versions)
+        } else {
+            0
+        };
+        let size = (!self.store.is_local()).then_some(bytes);
+        slots
+            .run(size, is_transient, |may_retry| {
+                self.check(history, may_retry).boxed()
+            })
+            .await
+    }
+
+    /// Like [`retried`], and each retry shrinks the congestion window.
+    async fn request<'a, T>(
+        &self,
+        may_retry: bool,
+        send: impl Fn() -> Reply<'a, T>,
+    ) -> node_backend::Result<T> {
+        if !may_retry {
+            return send().await;
+        }
+        let is_retry = AtomicBool::new(false);
+        let counted = || {
+            if is_retry.swap(true, Ordering::Relaxed) {
+                self.slots().record_failure();
+            }
+            send()
+        };
+        retried(counted).await
+    }
+
+    pub(crate) async fn check(&self, history: &History, may_retry: bool) -> Result<Verdict, RewriteError> {
         let name = history.key.strip_prefix(self.spec.prefixes().1);
         // The folder marker of a stripped prefix stands for the bucket itself.
         if name == Some("") && history.versions.iter().all(|version| version.size == 0) {
@@ -157,7 +201,9 @@ impl Verifier {
         for version in &mut versions {
             if version.tag.is_none() && !version.is_delete_marker {
                 let id = version.id.as_deref();
-                let details = retried(|| self.store.describe(&history.key, id)).await?;
+                let details = self
+                    .request(may_retry, || self.store.describe(&history.key, id))
+                    .await?;
                 version.tag = Some(details.head.tag);
             }
         }
@@ -174,7 +220,7 @@ impl Verifier {
             }
             if self.reads_bytes {
                 // Bytes first, so that a difference in the metadata does not mask damage.
-                let details = self.check_bytes(&key, pair).await?;
+                let details = self.check_bytes(&key, pair, may_retry).await?;
                 self.check_metadata(&key, &details, &pair.copy)?;
                 pair.is_proven = true;
             } else if self.store.is_local() {
@@ -182,7 +228,9 @@ impl Verifier {
                 pair.is_proven = false;
             } else {
                 let id = pair.source.id.as_deref();
-                let details = retried(|| self.store.describe(&history.key, id)).await?;
+                let details = self
+                    .request(may_retry, || self.store.describe(&history.key, id))
+                    .await?;
                 self.check_metadata(&key, &details, &pair.copy)?;
             }
         }
@@ -203,16 +251,30 @@ impl Verifier {
     }
 
     /// Returns the source's metadata if both sides have the same bytes.
-    pub(crate) async fn check_bytes(&self, key: &ObjectKey, pair: &Pair) -> Result<Details, RewriteError> {
-        match Box::pin(self.read_both(key, pair)).await {
+    pub(crate) async fn check_bytes(
+        &self,
+        key: &ObjectKey,
+        pair: &Pair,
+        may_retry: bool,
+    ) -> Result<Details, RewriteError> {
+        match Box::pin(self.read_both(key, pair, may_retry)).await {
             Err(RewriteError::Failed(_)) => Err(Impossible(UNREADABLE)),
             result => result,
         }
     }
 
-    async fn read_both(&self, key: &ObjectKey, pair: &Pair) -> Result<Details, RewriteError> {
+    async fn read_both(
+        &self,
+        key: &ObjectKey,
+        pair: &Pair,
+        may_retry: bool,
+    ) -> Result<Details, RewriteError> {
         let store_key = self.spec.store_key(key.as_str());
-        let source = retried(|| self.store.open_object(&store_key, pair.source.id.as_deref())).await?;
+        let source = self
+            .request(may_retry, || {
+                self.store.open_object(&store_key, pair.source.id.as_deref())
+            })
+            .await?;
         let metadata = &self.gateway.parts.metadata;
         let view = metadata.view(metadata.barrier()).await?;
         let bucket = self.transfer.bucket;
@@ -235,6 +297,15 @@ impl Verifier {
         } else {
             Err(Impossible(OTHER_BYTES))
         }
+    }
+}
+
+/// Whether congestion may be the cause, so that the error is no difference yet.
+fn is_transient(error: &RewriteError) -> bool {
+    match error {
+        RewriteError::Store(cause) => cause.class() == Class::Retry,
+        RewriteError::Failed(_) | RewriteError::Wait(_) => true,
+        Impossible(reason) => *reason == UNREADABLE,
     }
 }
 
