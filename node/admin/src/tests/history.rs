@@ -6,6 +6,8 @@ use api_admin::{AdminCaller, AdminRole, CredentialKind};
 use api_s3::documents::replication::ReplicationRules;
 use api_s3::documents::{acl_document, canned_acl};
 use api_s3::port::Versioning;
+use node_backend::Operation;
+use node_backend::fault::{Fault, KeyFilter, Rule, When};
 use node_storage::objects::history::KeyVersions;
 use node_storage::testing::{Options, TestBody, World, bytes};
 use raft_types::commands::{BucketTarget, ConfigureBucket};
@@ -192,6 +194,39 @@ async fn snapshot_is_purged_and_copied() {
         let done = admin.copy_snapshot(copy("copy")).await.unwrap().into_inner();
         assert_eq!([done.restored, done.unchanged], expected);
     }
+    world.shutdown().await;
+}
+
+#[tokio::test]
+async fn snapshot_copy_uses_extra_slots() {
+    let (world, admin) = with_objects(&[]).await;
+    for key in 0..40 {
+        world.put(&key.to_string(), &bytes(1, 10)).await.unwrap();
+    }
+    admin
+        .create_snapshot(request(json!({"name": "kept"})))
+        .await
+        .unwrap();
+    let copy = |to: &str| request(json!({"name": "kept", "new_bucket": to}));
+    // This opens the congestion window.
+    admin.copy_snapshot(copy("first")).await.unwrap();
+
+    let script = &world.backends[0].script;
+    let stall = script.add(Rule {
+        operation: Some(Operation::Put),
+        // Only blobs, because all copies wait for the keyring with the new bucket's key.
+        key: KeyFilter::Contains(format!("/{}-", world.identity.cluster)),
+        when: When::Always,
+        fault: Fault::Stall,
+    });
+    let release = async {
+        let overlap = tokio::time::timeout(std::time::Duration::from_secs(30), script.until_fired(stall, 9));
+        overlap.await.expect("more copies than regular slots");
+        script.end(stall);
+        script.release().await;
+    };
+    let (done, ()) = tokio::join!(admin.copy_snapshot(copy("second")), release);
+    assert_eq!(done.unwrap().into_inner().restored, 40);
     world.shutdown().await;
 }
 

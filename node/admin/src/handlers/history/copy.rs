@@ -9,6 +9,7 @@ use api_s3::port::{
 };
 use futures_util::{FutureExt, StreamExt, stream};
 use node_common::audit;
+use node_storage::ObjectSlots;
 use node_storage::metadata::RequestView;
 use node_storage::objects::Gateway;
 use node_storage::objects::alias::snapshot_alias;
@@ -21,7 +22,6 @@ use super::shared::{as_owner, gateway_failed, key_note, parse};
 use crate::base::error::Error;
 use crate::base::service::{AdminService, invalid};
 
-const COPIES_IN_FLIGHT: usize = 8;
 /// S3's limit for one copy or part.
 const LARGEST_COPY: u64 = 5 << 30;
 
@@ -56,12 +56,13 @@ pub(super) async fn page(
     }
     audit!(INFO, "admin.snapshot.copy", %admin, bucket = %request.bucket, snapshot = %name, new_bucket = %request.new_bucket, objects = page.objects.len(), "admin is copying a snapshot");
 
+    let slots = ObjectSlots::new(&service.gateway, None);
     let mut copies = Vec::new();
     for (key, object) in &page.objects {
-        copies.push(copier.copy(key, object).boxed());
+        copies.push(copier.copy_in_slot(&slots, key, object).boxed());
     }
     let results = stream::iter(copies)
-        .buffered(COPIES_IN_FLIGHT)
+        .buffered(ObjectSlots::PENDING)
         .collect::<Vec<_>>()
         .boxed()
         .await;
@@ -80,6 +81,10 @@ pub(super) async fn page(
         }
     }
     Ok(progress)
+}
+
+fn is_transient(error: &s3::Error) -> bool {
+    matches!(error, s3::Error::SlowDown { .. } | s3::Error::Unavailable { .. })
 }
 
 struct Copier {
@@ -112,6 +117,17 @@ impl Copier {
 
     fn part_size(&self) -> u64 {
         self.gateway.parts.limits.max_object_size.clamp(1, LARGEST_COPY)
+    }
+
+    /// A repeated copy is safe, because none overwrites.
+    async fn copy_in_slot(
+        &self,
+        slots: &ObjectSlots,
+        key: &ObjectKey,
+        object: &ObjectRecord,
+    ) -> Result<(), s3::Error> {
+        let copy = |_may_retry| self.copy(key, object).boxed();
+        slots.run(Some(object.size), is_transient, copy).await
     }
 
     async fn copy(&self, key: &ObjectKey, object: &ObjectRecord) -> Result<(), s3::Error> {
