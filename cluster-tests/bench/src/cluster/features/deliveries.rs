@@ -1,5 +1,6 @@
 //! The rows that involve another system: events, alerts, bucket replication, migration, export and import.
 
+use std::thread;
 use std::time::Duration;
 
 use cluster_tests_provider::{REGION, RealServer};
@@ -18,6 +19,8 @@ const REPLICATED: &str = "replicated";
 /// The backend that has objects to import.
 const EXISTING: &str = "existing";
 const POLL: Duration = Duration::from_millis(5);
+/// Transfers yield to clients for up to ten seconds after their requests, which the leader sees in the next reports.
+const UNTIL_IDLE: Duration = Duration::from_secs(11);
 
 pub(super) struct Deliveries<'a> {
     site: &'a Site,
@@ -111,6 +114,7 @@ impl<'a> Deliveries<'a> {
         s3::fill(&site.source, keys(objects), FILLER_BYTES)?;
         let name = format!("migrated-{objects}");
         let migrated = site.s3().create(&name)?;
+        thread::sleep(UNTIL_IDLE);
         let mut id = 0;
         timings.once("CLI: transfers migrate", size, || {
             let (transfer, took) = site.run(&format!(
@@ -151,6 +155,7 @@ impl<'a> Deliveries<'a> {
             provider_options(&existing)
         );
         admin::once(site, "backends add", &options, "", timings);
+        thread::sleep(UNTIL_IDLE);
         for objects in counts {
             let name = format!("imported-{objects}");
             let imported = site.s3().create(&name)?;
