@@ -10,7 +10,6 @@
 
 mod clocks;
 mod disk_gauge;
-mod extra_slots;
 pub mod jobs;
 pub mod keys;
 pub mod lock_text;
@@ -28,5 +27,4 @@ pub mod testing;
 mod unavailable;
 pub mod usage;
 
-pub use extra_slots::ObjectSlots;
 pub use tables::rows;

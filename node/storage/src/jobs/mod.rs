@@ -248,7 +248,7 @@ struct Shared {
     cluster: ClusterId,
     incarnation: Incarnation,
     times: JobTimes,
-    extra_slots: Arc<crate::extra_slots::ExtraSlots>,
+    extra_slots: Arc<crate::objects::extra_slots::ExtraSlots>,
     /// The copies that must leave the last quarter of each budget.
     outage_copies: Arc<repair::CostsInFlight>,
     ages: Arc<EntryAges>,

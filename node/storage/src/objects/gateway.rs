@@ -31,9 +31,9 @@ use super::reads::body::ObjectBody;
 use super::reads::read::ObjectHandle;
 use super::reads::read_ahead::ReadAheadTable;
 use super::writes::lock_clock::LockClock;
-use crate::extra_slots::ExtraSlots;
 use crate::keys::BucketKeys;
 use crate::metadata::{Barrier, Metadata, RequestView};
+use crate::objects::extra_slots::ExtraSlots;
 use crate::replicas::{Backends, BlobReader, BlobWriter};
 use crate::targets::Targets;
 

@@ -13,6 +13,7 @@
 mod bucket;
 mod encryption;
 mod errors;
+pub(crate) mod extra_slots;
 mod gateway;
 pub mod history;
 mod memory;
@@ -32,6 +33,7 @@ pub use bucket::publish::{UNRECORDED_WEBSITE_ADVICE, may_have_lost_website, webs
 pub use encryption::kms::{default_key_name, key_state};
 pub(crate) use encryption::rewrite::{RewriteError, StoredBody};
 pub(crate) use errors::state_fault;
+pub use extra_slots::ObjectSlots;
 pub use gateway::{Gateway, GatewayParts, ObjectLimits};
 pub use memory::BodyBudget;
 pub use node_backend::Taken;

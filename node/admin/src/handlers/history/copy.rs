@@ -9,9 +9,9 @@ use api_s3::port::{
 };
 use futures_util::{FutureExt, StreamExt, stream};
 use node_common::audit;
-use node_storage::ObjectSlots;
 use node_storage::metadata::RequestView;
 use node_storage::objects::Gateway;
+use node_storage::objects::ObjectSlots;
 use node_storage::objects::alias::snapshot_alias;
 use raft_types::ObjectKey;
 use raft_types::history::SnapshotName;

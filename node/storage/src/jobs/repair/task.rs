@@ -30,8 +30,8 @@ use super::slots::{SLOT, TransferSlots};
 use super::transfer::{BlobTransfer, CopyError, file_of};
 use super::urgent::UrgentWorkGuard;
 use super::worker_pool::RepairContext;
-use crate::extra_slots::{ExtraSlot, SmallTransfer};
 use crate::jobs::{JobError, Pass};
+use crate::objects::extra_slots::{ExtraSlot, SmallTransfer};
 use crate::replicas::SuspectReport;
 
 /// Steps of one visit: enough to verify, replace and remove every replica that a row can hold. Only others who keep

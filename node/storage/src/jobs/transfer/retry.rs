@@ -17,8 +17,8 @@ use tokio::time::{Instant, sleep};
 
 use super::failed_keys::{FailedKeys, PhaseKey};
 use super::run::{POLL, Run, object_key};
-use crate::extra_slots::ObjectSlots;
 use crate::jobs::scheduling::retry_limits::{LAST_QUARTER, REFUSALS_PER_BACKOFF, affords_reread};
+use crate::objects::extra_slots::ObjectSlots;
 use crate::objects::{RewriteError, with_backoff};
 use crate::replicas::WriteRoute;
 

@@ -23,9 +23,9 @@ use super::external::shown_etag;
 use super::lost_copies::{LOST, is_lost};
 use super::source_metadata::{check_attributes, check_headers};
 use super::{old_versions, superseded};
-use crate::extra_slots::ObjectSlots;
 use crate::objects::encryption::rewrite::RewriteError::{self, Impossible};
 use crate::objects::encryption::rewrite::USER;
+use crate::objects::extra_slots::ObjectSlots;
 use crate::objects::gateway::Gateway;
 
 const RETRIES: u32 = 6;

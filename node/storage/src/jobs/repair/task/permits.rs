@@ -9,9 +9,9 @@ use raft_types::records::BlobRecord;
 use tokio::time::Instant;
 
 use super::RepairTask;
-use crate::extra_slots::SmallTransfer;
 use crate::jobs::JobError;
 use crate::jobs::repair::slots::{self, SLOT, SMALL_BYTES, WeightedSlots};
+use crate::objects::extra_slots::SmallTransfer;
 
 /// A plan is kept after a shorter wait for an extra slot. A new plan often has another target, and would wait again.
 const PLAN_LIFETIME: Duration = Duration::from_secs(1);

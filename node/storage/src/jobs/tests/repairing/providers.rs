@@ -5,7 +5,7 @@ use raft_types::records::{BackendState, StorageClass};
 use super::classes::define;
 use super::walking::set_state;
 use super::*;
-use crate::extra_slots::SmallTransfer;
+use crate::objects::extra_slots::SmallTransfer;
 use crate::replicas::ListedBackend;
 
 /// More than a pool has tasks for its regular slots.

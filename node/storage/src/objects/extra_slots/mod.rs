@@ -10,7 +10,7 @@
 //! - Background work stays within half of each provider's `max_connections`.
 //! - Beside clients, transfers start no faster than [`RATE_BESIDE_CLIENTS`] allows.
 
-mod objects;
+mod object_slots;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -27,7 +27,7 @@ use raft_types::{BackendId, BackendName};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
-pub use self::objects::ObjectSlots;
+pub use self::object_slots::ObjectSlots;
 use self::window::Window;
 use crate::objects::BodyBudget;
 use crate::replicas::Backends;
