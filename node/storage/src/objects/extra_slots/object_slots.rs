@@ -3,10 +3,12 @@
 //! An object has one try in an extra slot. After a failure it waits for a regular one, so a store that throttles or is
 //! down gets no more retries at once than it would without extra slots.
 
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use raft_types::{BackendId, BackendName};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{RwLock, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
 use super::window::MAX_SIZE;
@@ -27,6 +29,11 @@ const REPLICAS: usize = 3;
 pub struct ObjectSlots {
     gateway: Gateway,
     regular: Semaphore,
+    /// Read-locked by each [`run`](Self::run) in an extra slot.
+    extra_work: RwLock<()>,
+    has_used_extra: AtomicBool,
+    /// Whether work has failed transiently since an extra slot was used.
+    has_failed: AtomicBool,
     store: Option<BackendName>,
     /// The replicas of an object may be on any backend, so it counts against all of them.
     providers: Vec<BackendId>,
@@ -66,15 +73,20 @@ impl ObjectSlots {
         Self {
             gateway: gateway.clone(),
             regular: Semaphore::new(REGULAR),
+            extra_work: RwLock::new(()),
+            has_used_extra: AtomicBool::new(false),
+            has_failed: AtomicBool::new(false),
             store: store.cloned(),
             providers,
             disks,
         }
     }
 
-    /// Runs `work` in a slot, and again in a regular one if it fails in an extra one. It moves `size` bytes; `None`
-    /// rules out an extra slot. `is_transient` selects the errors that may be due to congestion. The argument of
-    /// `work` is whether it may retry by itself.
+    /// Runs `work` in a slot. It moves `size` bytes; `None` rules out an extra slot. `is_transient` selects the errors
+    /// that may be due to congestion. The argument of `work` is whether it may retry by itself.
+    ///
+    /// Extra slots can cause throttling that also fails the work in a regular one. So the first such error ends their
+    /// use for this page, and failed work runs again once they are empty. It then fares as it would without them.
     pub async fn run<T, E, F>(
         &self,
         size: Option<u64>,
@@ -84,18 +96,27 @@ impl ObjectSlots {
     where
         F: Future<Output = Result<T, E>>,
     {
-        let mut slot = self.acquire(size).await;
-        loop {
-            match self
-                .observe(size, is_transient, Box::pin(work(!slot.is_extra())))
-                .await
-            {
-                Err(error) if slot.is_extra() && is_transient(&error) => {}
-                result => return result,
-            }
-            drop(slot);
-            slot = self.acquire(None).await;
+        let slot = self.acquire(size).await;
+        let mut extra_work = None;
+        if slot.is_extra() {
+            self.has_used_extra.store(true, Relaxed);
+            extra_work = Some(self.extra_work.read().await);
         }
+        if !(slot.is_extra() && self.has_failed.load(Relaxed)) {
+            let first_try = Box::pin(work(!slot.is_extra()));
+            let result = self.observe(size, is_transient, first_try).await;
+            if !(result.as_ref().is_err_and(is_transient) && self.has_used_extra.load(Relaxed)) {
+                return result;
+            }
+            self.has_failed.store(true, Relaxed);
+        }
+        drop(extra_work);
+        drop(slot);
+
+        // Wait for the work in extra slots. No more starts, because it checks `has_failed` under the read lock.
+        drop(self.extra_work.write().await);
+        let _slot = self.acquire(None).await;
+        self.observe(size, is_transient, Box::pin(work(true))).await
     }
 
     /// Takes a regular slot or, for a small object, an extra one if that is free first.
@@ -170,5 +191,35 @@ impl ObjectSlots {
             bytes,
             working_memory: read + self.gateway.parts.writer.memory_for(bytes, REPLICAS),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use futures_util::future::join_all;
+
+    use super::*;
+    use crate::testing::World;
+
+    #[tokio::test]
+    async fn throttling_that_extra_slots_cause_fails_no_object() {
+        let world = World::new().await;
+        let store = BackendName::new("remote").unwrap();
+        let slots = ObjectSlots::new(&world.gateway, Some(&store));
+        let in_flight = Cell::new(0);
+        let refused = Cell::new(0);
+        let request = async || {
+            in_flight.set(in_flight.get() + 1);
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            let is_throttled = in_flight.replace(in_flight.get() - 1) > REGULAR;
+            refused.set(refused.get() + u32::from(is_throttled));
+            if is_throttled { Err(()) } else { Ok(()) }
+        };
+        let results = join_all((0..200).map(|_| slots.run(Some(100), |()| true, |_| request()))).await;
+        assert!(refused.get() > 0, "no extra slot was used");
+        assert_eq!(results.iter().filter(|result| result.is_err()).count(), 0);
+        world.shutdown().await;
     }
 }
