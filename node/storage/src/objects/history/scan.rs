@@ -4,9 +4,12 @@ use std::collections::BTreeSet;
 
 use api_s3::documents::BucketDocuments;
 use api_s3::port::Error;
+use bytes::Bytes;
 use raft::View;
-use raft_machine::history::{KeyAt, PastObject, Walk, removed_noncurrent};
+use raft_machine::history::{KeyAt, PastObject, Walk, removed_noncurrent, removed_versions};
+use raft_machine::queries::{VersionListEntry, VersionStart, VersionsQuery};
 use raft_machine::{Fault, queries};
+use raft_types::history::RemovedVersionKey;
 use raft_types::named_key::NamedKeyState;
 use raft_types::records::{AclGrant, Content, ObjectRecord, Versioning};
 use raft_types::{ObjectKey, VersionId};
@@ -178,6 +181,7 @@ impl Scan<'_> {
             (None, Some(_)) if !self.scope.remove_new => return Ok(()),
             (Some(past), Some(current)) if is_same(&past.record, current) => Step::Unchanged,
             _ if now != seen => Step::ChangedLater,
+            (Some(_), None) if self.was_written_later(&key)? => Step::ChangedLater,
             (None, Some(current)) => Step::Remove(current.version),
             (Some(_), Some(_)) if !self.scope.overwrites => Step::Overwritten,
             (Some(past), _) => self.restore(&key, past, now, page)?,
@@ -190,6 +194,32 @@ impl Scan<'_> {
         }
         page.steps.push((key, step));
         Ok(())
+    }
+
+    /// Whether the newest removed or live entry of an absent key is from `until` or later.
+    fn was_written_later(&self, key: &ObjectKey) -> Result<bool, Fault> {
+        let bucket = &self.scope.bucket;
+        let is_later = |version: VersionId| !version.precedes(self.scope.until);
+        let range = RemovedVersionKey::of_object(bucket.id, key);
+        let removed = removed_versions(self.tables, &range, None, 1)?;
+        if removed.iter().any(|(row, _)| is_later(row.0.version)) {
+            return Ok(true);
+        }
+        if bucket.record.versioning == Versioning::Off {
+            return Ok(false);
+        }
+        // The key sorts before all others that it is a prefix of.
+        let query = VersionsQuery {
+            bucket: bucket.id,
+            prefix: Bytes::copy_from_slice(key.as_str().as_bytes()),
+            delimiter: Bytes::new(),
+            start: VersionStart::Beginning,
+            limit: 1,
+        };
+        let page = queries::list_versions(self.tables, &query)?;
+        Ok(page.entries.iter().any(|listed| {
+            matches!(listed, VersionListEntry::Version { key: found, entry, .. } if found == key && is_later(entry.version()))
+        }))
     }
 
     /// The step for a version that is to return.

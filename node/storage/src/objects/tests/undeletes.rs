@@ -29,15 +29,18 @@ async fn pages_agree_wherever_they_start() {
     };
     let command = Command::history(id, HistoryChange::SetWindow(window));
     assert_eq!(world.metadata.execute(command).await.unwrap(), Outcome::Done);
-    for key in ["a", "b", "c", "d", "e", "f"] {
+    for key in ["a", "b", "c", "d", "e", "f", "g"] {
         world.put(key, &bytes(0, 10)).await.unwrap();
     }
     let at = position(&world);
     world.delete("b").await.unwrap();
     world.put("d", &bytes(1, 10)).await.unwrap();
+    world.delete("g").await.unwrap();
     let until = position(&world);
     world.delete("e").await.unwrap();
-    assert_eq!(history::record(&world.metadata.local(), id).unwrap().versions, 3);
+    world.put("g", &bytes(1, 10)).await.unwrap();
+    world.delete("g").await.unwrap();
+    assert_eq!(history::record(&world.metadata.local(), id).unwrap().versions, 5);
 
     let bucket = UsableBucket { id, record };
     let scope = RestoreScope {
@@ -57,6 +60,7 @@ async fn pages_agree_wherever_they_start() {
         ("d", "overwritten"),
         ("e", "changed later"),
         ("f", "unchanged"),
+        ("g", "changed later"),
     ];
     let mut after = None;
     for (start, (first, _)) in expected.iter().enumerate() {
