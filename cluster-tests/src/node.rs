@@ -487,11 +487,19 @@ impl Node {
 
     /// Requests a sweep if the scheduled ones have kept replicas. A file that they have not counted stays an orphan.
     pub async fn delete_kept_replicas(&self) {
-        let inventory = self.hooks.inventory().await;
-        if inventory.is_ok_and(|inventory| inventory.kept > 0) {
+        if self.has_kept_replicas().await {
             // The caller polls, and so repeats a refused request.
             let _ = self.admin(&["jobs", "run", "sweep"]).await;
         }
+    }
+
+    async fn has_kept_replicas(&self) -> bool {
+        if let Ok(inventory) = self.hooks.inventory().await {
+            return inventory.kept > 0;
+        }
+        // An optimized build has no inventory. Its status reports the same count, some seconds later.
+        let series = r#"holdfast_status_findings{code="replicas-kept",severity="note"}"#;
+        self.metric(series).await.is_some_and(|count| count > 0.0)
     }
 
     /// Lets the test end without an audit of this node's backends since its last start, and says why.
@@ -504,7 +512,7 @@ impl Node {
     pub(crate) async fn assert_counted(&self, backends: &[&Path], is_counted: impl Fn(&Path) -> bool) {
         wait::until("a backend without orphans", PATIENCE, || async {
             let (_, text) = self.unsigned("/metrics").await.ok_or_else(|| "no metrics".to_owned())?;
-let metric = |name: &str| sum_series(&text, name).ok_or(format!("no metric {name}"));
+            let metric = |name: &str| sum_series(&text, name).ok_or(format!("no metric {name}"));
             let replicas = metric("s3o_backend_replicas")?;
             let bytes = metric("s3o_quota_bytes_used")?;
             let garbage = metric("s3o_backend_garbage")?;
