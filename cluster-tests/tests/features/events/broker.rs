@@ -22,7 +22,7 @@ pub(super) fn installed_or_skip(test: &str, suffix: &str) -> Option<PathBuf> {
 /// Writes `ca.crt`, `server.crt` and `server.key`.
 pub(super) fn issue_certificate(machine: &Machine) {
     let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2";
-    let ca = "-subj /CN=ca -keyout ca.key -out ca.crt";
+    let ca = "-subj /CN=ca -keyout ca.key -out ca.crt -addext keyUsage=keyCertSign";
     let server = "-subj /CN=server -keyout server.key -out server.crt -CA ca.crt -CAkey ca.key \
                   -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1";
     for subject in [ca, server] {
