@@ -102,11 +102,12 @@ book: ## Build the manual and the developers' book, and fail on warnings and dea
 	@HOLDFAST_TOOLS="$(CACHE)/tools" deploy/install-build-deps book
 	PATH="$(CACHE)/tools/mdbook/bin:$$PATH" .ci/python .ci/build_book.py "$(CARGO_TARGET_DIR)/book"
 
-# Takes the README's screenshot of the console, after five minutes of load on a demo cluster.
+# Takes the README's screenshot of the console, after a light load on three nodes with two local providers.
 .PHONY: screenshot
 screenshot: test-deps optimized ## Retake the README's screenshot
 	@deploy/install-build-deps browser
-	AWS_EC2_METADATA_DISABLED=true "$(HOLDFAST_VENV)/bin/python" -B cluster-tests/tests/clients/screenshot.py \
+	AWS_EC2_METADATA_DISABLED=true PYTHONPATH=cluster-tests/tests/clients/e2e \
+		"$(HOLDFAST_VENV)/bin/python" -B cluster-tests/tests/clients/screenshot.py \
 		"$(CARGO_TARGET_DIR)/release/holdfast" docs/images/console.png
 
 ##@ Test
