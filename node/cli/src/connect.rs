@@ -119,7 +119,7 @@ fn local_advice(path: &Path, error: &io::Error) -> String {
     let advice = match error.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused => {
             "; no node is running there. Check the directory, and the service with `systemctl status holdfast`. \
-             A process that only passes through has no admin socket"
+             A process with only pass-through buckets has no admin socket"
         }
         io::ErrorKind::PermissionDenied => "; run this as root, or as the user of the service",
         _ => "",

@@ -129,7 +129,7 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
     (
         "admin backends add",
         "Add a bucket at Cloudflare R2, and type its secret key",
-        "r2 --provider r2 --bucket store \\\n    --endpoint https://ACCOUNT.r2.cloudflarestorage.com --access-key-id KEY \\\n    --quota 9GiB --request-limit class_a=900000",
+        "r2 --provider r2 --bucket store --path-style \\\n    --endpoint https://ACCOUNT.r2.cloudflarestorage.com --access-key-id KEY \\\n    --quota 9GiB --request-limit class_a=900000",
     ),
     (
         "admin backends set",
