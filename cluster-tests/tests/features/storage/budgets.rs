@@ -187,13 +187,13 @@ async fn reported_usage_equals_what_the_provider_saw() {
     );
     assert!(backend["cost"].as_f64().unwrap() > 976.0, "{backend}");
     let csv = usage(0, "usage --by bucket --csv").out;
-    assert!(
-        csv.lines()
-            .nth(1)
-            .unwrap()
-            .ends_with(",2,1,0,0,0,1048576,1048576"),
-        "{csv}"
-    );
+    let row = Vec::from_iter(csv.lines().nth(1).unwrap().split(','));
+    let ["bucket", _month, traffic @ .., stored_bytes, cost] = row.as_slice() else {
+        panic!("{csv}");
+    };
+    assert_eq!(traffic, ["2", "1", "0", "0", "0", "1048576", "1048576"], "{csv}");
+    assert!(stored_bytes.parse::<u64>().unwrap() > 1 << 20, "{csv}");
+    assert!(cost.parse::<f64>().unwrap() > 976.0, "{csv}");
     assert!(usage(0, "usage --month 2001-01").out.contains("2001-02-01"));
     admin(&cluster, 0, "usage --month 13").expect(1);
     cluster.run_all().await;
