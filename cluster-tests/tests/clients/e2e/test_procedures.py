@@ -169,9 +169,11 @@ class TestOneCluster:
                   Step("holdfast admin backends cancel node-3; holdfast admin jobs resume drain"))
 
     def test_undelete(self, hosts: list[Host]) -> None:
-        (undelete,) = Section("history", "Undo a mistake").steps
-        hosts[0].run(Step("sleep 1; before=$(date -u +%FT%TZ); sleep 1"), DELETE_TWO,
-                     undelete.fill("2027-01-02T14:13:55Z", "$before"), COMPARE)
+        changes, undelete = Section("history", "Undo a mistake").steps
+        # Rows have whole seconds, so the uploads must not share one with the deletes.
+        listed = hosts[0].run(Step("sleep 2"), DELETE_TWO, changes)
+        newest_row = re.search(r'(?m)^(\S+Z) .*"[12]\.jpg"', listed)
+        hosts[0].run(undelete.fill("2027-01-02T14:13:55Z", newest_row[1]), COMPARE)
 
     def test_restore_a_snapshot(self, hosts: list[Host]) -> None:
         take, *restore = Section("history", "Take snapshots").steps
