@@ -59,7 +59,7 @@ def test_a_query_form_marks_its_field(ui, bucket):
 
 
 @pytest.mark.parametrize(("action", "fields", "start"), [
-    ("publish-website", {"index": "a" * 1025}, "Invalid index: enter a file name"),
+    ("publish-website", {"index": "a" * 1025}, "Invalid index: use at most 1024 bytes"),
     ("create-snapshot", {"name": "Not valid"}, "Invalid name:"),
     ("create-snapshot", {"name": "short", "lifetime": "1ms"}, "Invalid lifetime: enter a time"),
     ("create-named-key", {"name": "not valid"}, "Invalid name:"),
