@@ -452,6 +452,10 @@ fn an_upgrade_is_tested_from_what_has_landed_last() {
     )
     .unwrap();
     fs::write(checkout.join("test"), "").unwrap();
+    fs::write(checkout.join("Cargo.toml"), "rust-version = \"1.0\"\n").unwrap();
+    // The script installs the toolchain that a commit names.
+    std::os::unix::fs::symlink("/bin/true", target.join("rustup")).unwrap();
+    let path = format!("{}:{}", target.display(), std::env::var("PATH").unwrap());
     fs::copy(deploy("test-upgrade"), checkout.join("deploy/test-upgrade")).unwrap();
     std::os::unix::fs::symlink(deploy("../.ci"), checkout.join(".ci")).unwrap();
     let git = |arguments: &[&str]| {
@@ -467,6 +471,7 @@ fn an_upgrade_is_tested_from_what_has_landed_last() {
             .arg(checkout.join("deploy/test-upgrade"))
             .args(commit)
             .env("CARGO", "sh")
+            .env("PATH", &path)
             .env("CARGO_TARGET_DIR", &target);
         let said = String::from_utf8(tools::succeed(&mut script).stderr).unwrap();
         said.trim().rsplit(' ').next().unwrap_or_default().to_owned()
