@@ -13,7 +13,7 @@ export HOLDFAST_SKIP_REPORT ?= $(CARGO_TARGET_DIR)/skipped-tests
 
 export CARGO ?= cargo
 PREBUILT = deploy/with-prebuilt
-BUILD_RELEASE = deploy/with-compiled-rocksdb $(CARGO) build --release --locked --package node --bin holdfast
+RELEASE_BINARY = --release --locked --package node --bin holdfast
 DEMO_ARGS ?=
 MUTANTS = "$(HOLDFAST_VENV)/bin/python" cluster-tests/mutants/run.py
 
@@ -54,8 +54,12 @@ endif
 
 ##@ Build
 
-release: build-deps ## Build a binary to ship, with RocksDB linked statically
-	@ROCKSDB_STATIC=1 $(BUILD_RELEASE)
+# The machines that run the binary may lack the libstdc++ of this compiler. The RocksDB bindings always ask for the shared
+# library, so the linker first gets a directory that has only the archive.
+STATIC_LIBRARIES = $(CARGO_TARGET_DIR)/static-libraries
+release: build-deps ## Build a binary to ship, with RocksDB and libstdc++ linked statically
+	@install -D -t "$(STATIC_LIBRARIES)" "$$($(CXX) -print-file-name=libstdc++.a)"
+	@ROCKSDB_STATIC=1 deploy/with-compiled-rocksdb $(CARGO) rustc $(RELEASE_BINARY) -- -L "native=$(STATIC_LIBRARIES)"
 
 .PHONY: deb tarball test-deploy test-install
 deb test-deploy: export HOLDFAST_TOOLS = $(CACHE)/tools
@@ -71,7 +75,7 @@ tarball: release ## Build a tarball with an install script
 
 # A release build for this machine, which may load a prebuilt RocksDB. Silent, because `make demo` owns standard output.
 optimized: build-deps ## Build an optimized binary for this machine
-	@$(PREBUILT) $(BUILD_RELEASE)
+	@$(PREBUILT) deploy/with-compiled-rocksdb $(CARGO) build $(RELEASE_BINARY)
 
 # Fast enough to try a change under load. Publish no figures from it, and do not ship it.
 .PHONY: trial
