@@ -113,6 +113,7 @@ impl Run {
             if found == wanted {
                 Ok(())
             } else {
+                node.delete_kept_replicas().await;
                 Err(format!("{found} attempts lie there, {wanted} should"))
             }
         })
@@ -236,6 +237,7 @@ impl Run {
             if found == wanted && disk.is_on() {
                 Ok(true)
             } else {
+                node.delete_kept_replicas().await;
                 Err(format!("{found} attempts lie there, {wanted} should"))
             }
         })
