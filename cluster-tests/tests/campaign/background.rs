@@ -62,6 +62,7 @@ impl Background {
     pub(crate) async fn finish(mut self, cluster: &Cluster) {
         assert_progress(cluster).await;
         self.writer.shutdown().await;
+        confirm_time(cluster).await;
         let s3 = cluster.client(0);
         wait::until_every("the last expiry", PATIENCE, POLL, || async {
             let keys = s3.list(BUCKET).await;
@@ -102,6 +103,16 @@ pub(crate) async fn assert_progress(cluster: &Cluster) {
             .is_empty()
             .then_some(())
             .ok_or(format!("{stalled:?} did not rise"))
+    })
+    .await;
+}
+
+/// Ends the lag of the expiry clock. Each start of all nodes resumes from its last save, and it catches up only after ten
+/// minutes. Until then, objects and history expire as much later.
+pub(crate) async fn confirm_time(cluster: &Cluster) {
+    // The command is refused until the nodes have compared their clocks.
+    wait::until_every("a confirmed time", PATIENCE, POLL, || {
+        cluster.node(0).admin(&["cluster", "confirm-time", "--yes"])
     })
     .await;
 }

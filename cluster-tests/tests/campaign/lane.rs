@@ -103,6 +103,7 @@ async fn live(variant: Variant, nemesis: Nemesis, ledger: Arc<Ledger>, mut rng: 
         background.finish(&lane.trial.cluster).await;
         // A killed node's disk keeps the other nodes' partial writes until their epochs are fenced and swept.
         lane.trial.kill_all().await;
+        background::confirm_time(&lane.trial.cluster).await;
     }
     lane.finish().await;
 }
