@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use raft_machine::queries;
-
 use super::super::cluster::NAMES;
 use super::super::world::World;
 use super::super::{runner, sim};
@@ -11,7 +9,7 @@ use super::MIB;
 use super::promises::budgeted_egress;
 use super::requests::{PATIENCE, fail};
 use super::time::{after, timestamp};
-use super::worlds::{EGRESS_BUDGET, Store};
+use super::worlds::EGRESS_BUDGET;
 
 /// Enough for an election, and for the next probe of a backend whose circuit breaker is open. Under a request budget
 /// that probe may come later, which excuses nothing, because the backend remains a last resort.
@@ -69,27 +67,7 @@ fn shortage(world: &World, needs_space: bool) -> Option<&'static str> {
     {
         return Some("a lack of space");
     }
-    if budgeted_egress(world) > EGRESS_BUDGET - 2 * MIB {
-        return Some("a spent budget");
-    }
-    // Each crash can leave a quarter of the free quota reserved, so three crashes can block a half-empty backend.
-    let is_full = |store: &Store| store.used(world) + stranded_bytes(world, store) + 2 * MIB > store.capacity;
-    (needs_space && timed.stores.iter().any(is_full)).then_some("reservations that crashes have left")
-}
-
-/// The reserved bytes that no node can return, and that only the second sweep frees.
-fn stranded_bytes(world: &World, store: &Store) -> u64 {
-    // A linearizable read would panic without a quorum, and hide the report.
-    let Some((_, view)) = world.node().local_views().pop() else {
-        return 0;
-    };
-    let name = store.name.parse().unwrap();
-    let Some((backend, _)) = queries::backend_by_name(&view, &name).unwrap() else {
-        return 0;
-    };
-    let occupancy = queries::occupancy(&view, backend).unwrap();
-    let live: u64 = occupancy.held.iter().map(|(_, row)| row.reserved()).sum();
-    occupancy.reserved - live
+    (budgeted_egress(world) > EGRESS_BUDGET - 2 * MIB).then_some("a spent budget")
 }
 
 #[track_caller]
