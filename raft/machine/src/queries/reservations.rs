@@ -53,6 +53,12 @@ impl Occupancy {
             .map_or(Room::Idle, Room::Recalled)
     }
 
+    /// Bytes that fenced or quarantined epochs have reserved. No recall returns them, only a sweep.
+    pub fn fenced(&self) -> u64 {
+        let held = self.held.iter().map(|(_, row)| row.reserved());
+        held.fold(self.reserved, u64::saturating_sub)
+    }
+
     /// The reservations of other epochs of which something may be idle.
     pub(crate) fn idle_beside(&self, epoch: EpochId) -> impl Iterator<Item = (EpochId, ReservationRecord)> {
         let held = self.held.iter().copied();

@@ -188,3 +188,10 @@ fn slow_a_full_provider_takes_writes_once_the_cold_start_wait_is_ended() {
         put_and_read:10724 keep_snapshot:30518 crash_in_due_job:5977 test_survival:4711 put_and_read:25029";
     History::parse(1_407_375_156_755_601, steps).simulate();
 }
+
+#[test]
+fn slow_three_crashes_leave_a_small_quota_writable() {
+    let steps = "corrupt_replica:45964 skew_clock:40903 switch_off:49722 crash_in_request:42000 \
+        rotate_master_key:10016 flood:55137";
+    History::parse(19_421_773_670_384_251, steps).simulate();
+}

@@ -170,14 +170,50 @@ async fn fenced_session_reservation_returns_after_second_sweep() {
     world.put("key", &bytes(1, 100)).await.unwrap();
     let (used, held) = used_and_reserved(&world);
     assert!(held > 0);
-    world.seal_session().await;
-    world.find_sealed().await;
-    world.jobs.renew_session().await.unwrap();
+    restart_session(&world).await;
     for _ in 0..2 {
         assert_room_is(&world, QUOTA - used - held).await;
         world.jobs.sweep_pass().await;
     }
     assert_room_is(&world, QUOTA - used).await;
+    world.finish().await;
+}
+
+/// Ends the session as a crash does, without returning its reservations.
+async fn restart_session(world: &World) {
+    world.seal_session().await;
+    world.find_sealed().await;
+    world.jobs.renew_session().await.unwrap();
+}
+
+#[tokio::test]
+async fn crash_loop_leaves_most_of_the_quota_usable() {
+    // The first crash strands a quarter of the small quota, but little of the large one.
+    for quota in [QUOTA, 200 << 20] {
+        let world = limited(Options::default(), &[quota]).await;
+        for crash in 0..20 {
+            world.put(&crash.to_string(), &bytes(crash, 100)).await.unwrap();
+            restart_session(&world).await;
+        }
+        let (used, stranded) = used_and_reserved(&world);
+        assert!(stranded < quota / 3, "{stranded} of {quota} bytes");
+        assert_room_is(&world, quota - used - stranded).await;
+        world.finish().await;
+    }
+}
+
+#[tokio::test]
+async fn small_puts_share_reservations_beside_stranded_quota() {
+    const PUTS: u64 = 200;
+    let world = limited(Options::default(), &[10 * QUOTA]).await;
+    world.put("first", &bytes(1, 100)).await.unwrap();
+    restart_session(&world).await;
+    let before = world.view().await.read_index();
+    for _ in 0..PUTS {
+        world.put("key", &bytes(2, 100)).await.unwrap();
+    }
+    let commits = world.view().await.read_index() - before;
+    assert!(commits < PUTS + PUTS / 4, "{commits} commits");
     world.finish().await;
 }
 
@@ -195,9 +231,7 @@ async fn kept_replicas_take_the_place_of_their_reservation() {
     world.backends[0]
         .memory
         .plant(&unknown.to_string(), bytes(2, KEPT as usize));
-    world.seal_session().await;
-    world.find_sealed().await;
-    world.jobs.renew_session().await.unwrap();
+    restart_session(&world).await;
 
     world.jobs.sweep_pass().await;
     assert_eq!(world.kept_replicas().bytes, KEPT);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use raft::ExecuteError;
 use raft_machine::Fault;
-use raft_machine::queries::{self, Room};
+use raft_machine::queries::{self, Occupancy, Room};
 use raft_trace::timings::{Cause, wait_for};
 use raft_types::commands::{Reserve, TrimReservation};
 use raft_types::{BackendId, Command, EpochId, Outcome, Rejection};
@@ -19,11 +19,15 @@ use crate::metadata::Metadata;
 use crate::replicas::placement::quotas::{Limits, Quotas};
 use crate::replicas::{BackupSizes, KeptReplicas};
 
-/// An epoch reserves as many spare bytes as it has written, and at least this many: about two thousand small
+/// An epoch normally reserves as many spare bytes as it has claimed, and at least this many: about two thousand small
 /// objects.
 const MIN_SPARE: u64 = 8 << 20;
 /// Maximum spare bytes, because after a crash they stay reserved until the second sweep.
 const MAX_SPARE: u64 = 256 << 20;
+/// Epochs reserve less once fenced epochs hold more than the unused quota divided by this.
+const FENCED_DIVISOR: u64 = 16;
+/// They then reserve one spare byte for this many that they have claimed.
+const CLAIMED_PER_SPARE: u64 = 8;
 /// How long holders have to respond to a recall. That takes one commit; the rest allows for an election.
 const RECALL_LIMIT: Duration = Duration::from_secs(5);
 /// Timeout for a claim, including all its rounds and the time queued behind earlier claims.
@@ -171,7 +175,9 @@ impl QuotaReservation {
         let (overdraft, claimed) = Overdraft::of(self, bytes);
         // Check locally first, so that a full backend causes no log entry. The local state is at least as recent as the
         // request's barrier.
-        match self.room(metadata, claimed)? {
+        let occupancy = queries::occupancy(&metadata.local(), self.backend)?;
+        let limit = self.limit(metadata)?;
+        match occupancy.room(self.epoch, claimed, limit) {
             Room::Free(_) | Room::Idle => {}
             Room::Recalled(index) if index > exchange.unanswered => return Ok(Round::Recalled(index)),
             Room::Recalled(_) | Room::Full => return Err(ReserveError::Full),
@@ -182,8 +188,8 @@ impl QuotaReservation {
             epoch: self.epoch,
             serial: exchange.serial,
             claimed,
-            spare: claimed.clamp(MIN_SPARE, MAX_SPARE),
-            limit: self.limit(metadata)?,
+            spare: spare(claimed, &occupancy, limit),
+            limit,
             settings,
         };
         match metadata.execute(Command::Reserve(reserve)).await? {
@@ -262,6 +268,20 @@ impl QuotaReservation {
             Outcome::Done | Outcome::Rejected(Rejection::EpochNotOpen(_)) => Ok(()),
             other => Err(ReserveError::Refused(other)),
         }
+    }
+}
+
+/// How many bytes to reserve beyond `claimed`, the epoch's total.
+///
+/// Each crash strands the spare bytes, so a minimum would let a crash loop reserve any quota without storing data. The
+/// minimum therefore ends when crashes have stranded a noticeable share, and further crashes strand spare bytes only in
+/// proportion to the claims. The reservation still grows geometrically, so a thousand equal writes need about 45 commits.
+fn spare(claimed: u64, occupancy: &Occupancy, limit: u64) -> u64 {
+    let unused = limit.saturating_sub(occupancy.used);
+    if occupancy.fenced() > unused / FENCED_DIVISOR {
+        (claimed / CLAIMED_PER_SPARE).min(MAX_SPARE)
+    } else {
+        claimed.clamp(MIN_SPARE, MAX_SPARE)
     }
 }
 

@@ -8,6 +8,7 @@
 //! 5. After the faults, the cluster returns to full redundancy and a clean status, and goes quiet.
 
 use raft_machine::invariants::World as Rows;
+use raft_machine::queries;
 
 use super::super::audit::{check_invariants, has_kept_replicas};
 use super::super::world::{DAY, World};
@@ -242,10 +243,11 @@ pub(super) fn check_recovery(world: &mut World) {
     check_invariants(world);
 }
 
-/// Compares what the backends really hold with the blobs, and with what clients have left.
+/// Compares what the backends really hold with the blobs, and with what clients have left. Stranded quota is a leak too.
 fn storage_defect(world: &World) -> Option<(&'static str, String)> {
     let timed = &world.timed;
-    let rows = Rows::read(&world.node().view()).unwrap();
+    let view = world.node().view();
+    let rows = Rows::read(&view).unwrap();
     let contents: Vec<_> = timed.stores.iter().map(|store| store.contents(world)).collect();
     for (key, blob) in &rows.blobs {
         let holders = contents
@@ -256,6 +258,15 @@ fn storage_defect(world: &World) -> Option<(&'static str, String)> {
             return Some((
                 "a replica is missing",
                 format!("{holders} backends hold {key:?}: {blob:?}"),
+            ));
+        }
+    }
+    for key in rows.backends.keys() {
+        let stranded = queries::occupancy(&view, key.backend).unwrap().fenced();
+        if stranded > 0 {
+            return Some((
+                "a stranded reservation is not released",
+                format!("{stranded} bytes on {key:?}"),
             ));
         }
     }
