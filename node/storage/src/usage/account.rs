@@ -22,7 +22,7 @@ use crate::metadata::Metadata;
 
 /// A request this close to the boundary of two months is charged to both, because the provider's clock decides.
 const BOUNDARY_MILLIS: u64 = 30_000;
-/// A request that waits for a grant asks for this many more of its size, on top of the recent usage.
+/// A request that waits for a grant asks for up to this many more of its size, on top of the recent usage.
 const HEADROOM: u64 = 16;
 /// Once a budget is this full, a node returns its grant as soon as it is idle.
 const SCARCE: f64 = 0.9;
@@ -94,6 +94,15 @@ impl Month {
             Purpose::Client => &mut self.client,
             Purpose::Housekeeping | Purpose::Essential => &mut self.housekeeping,
         }
+    }
+
+    /// What to ask for beyond a waiting request of this `cost`.
+    ///
+    /// A crash forfeits the grant for the rest of the month. The headroom is therefore at most what the session has used,
+    /// so that a crash loop forfeits at most twice its traffic, and not [`HEADROOM`] times each first request.
+    fn wish(&self, cost: Counts) -> Counts {
+        let used = self.client + self.housekeeping;
+        self.recent + Counts::from_fn(|resource| cost[resource].saturating_mul(HEADROOM).min(used[resource]))
     }
 
     fn is_settled(&self) -> bool {
@@ -587,8 +596,7 @@ impl Account {
             // Deciding on the local state first keeps refused requests out of the log.
             let settings = self.settings();
             let whole = |budget: &Budget| budget.limit;
-            let recent = self.state.lock().months.entry(month).or_default().recent;
-            let wish = recent + Counts::from_fn(|resource| cost[resource].saturating_mul(HEADROOM));
+            let wish = self.state.lock().months.entry(month).or_default().wish(cost);
             let mut ask = Ask {
                 backend,
                 month,

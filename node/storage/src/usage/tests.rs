@@ -67,6 +67,27 @@ async fn a_budget_is_spent_in_few_commits_and_keeps_a_reserve_for_deletes() {
 }
 
 #[tokio::test]
+async fn crash_forfeits_at_most_twice_the_traffic() {
+    const READ: u64 = 1 << 30;
+    let world = World::new().await;
+    limit(&world, 0, &[Resource::Egress], 1_000 * READ);
+    let account = world.attached.usage().account(&name(0));
+    let month = account.settings().billing.month_at(account.now_ms());
+    for reads in 1..=40 {
+        let read = account.charge(cost(Operation::Get, READ), Purpose::Client);
+        read.await.unwrap();
+        // After a crash, all of this stays charged.
+        let logged = queries::backend_usage(&world.metadata.local(), world.backends[0].id, month).unwrap();
+        let forfeited = logged.committed.egress / READ - reads;
+        assert!(
+            forfeited <= 2 * reads,
+            "{forfeited} forfeited after {reads} reads"
+        );
+    }
+    world.shutdown().await;
+}
+
+#[tokio::test]
 async fn ordinary_traffic_leaves_the_share_for_extra_requests() {
     let world = World::new().await;
     limit(&world, 0, &[Resource::Egress], 100 << 30);
