@@ -33,8 +33,6 @@ const ANNOUNCE_PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
 const CLOCK_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
 /// The same while no majority confirms this node's clock.
 const UNCONFIRMED_CLOCK_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
-/// How often a starting node looks for the members to ask.
-const MEMBERSHIP_POLL: std::time::Duration = std::time::Duration::from_millis(20);
 /// How long a peer may take to introduce itself.
 const HELLO_LIMIT: std::time::Duration = std::time::Duration::from_secs(2);
 /// How long a node may take to let another one in: that is a command.
@@ -290,25 +288,33 @@ impl PeerNetwork {
         true
     }
 
-    /// Polls the other members' clocks.
+    /// Polls the other members' clocks, and does so at once when the membership changes. A node that was alone trusts
+    /// its own clock until it has heard another.
     pub(crate) fn compare_clocks(self: Arc<Self>, raft: RaftCore, mut stopping: watch::Receiver<bool>) {
         tokio::spawn(async move {
+            let mut server = raft.server_metrics();
             loop {
-                let mut interval = MEMBERSHIP_POLL;
+                let polled = Arc::clone(&server.borrow_watched().membership_config);
                 if let Some(is_only_voter) = self.is_only_voter(&raft) {
                     let members = self.other_members(&raft);
                     // An unreachable peer provides no clock sample.
                     join_all(members.iter().map(|name| self.ask(name))).await;
                     self.clocks.asked_all(is_only_voter);
-                    interval = if self.clocks.is_confirmed() {
-                        CLOCK_INTERVAL
-                    } else {
-                        UNCONFIRMED_CLOCK_INTERVAL
-                    };
                 }
-                let stopped = stopping.wait_for(|&stopping| stopping);
-                if tokio::time::timeout(interval, stopped).await.is_ok() {
-                    return;
+                let interval = if self.clocks.is_confirmed() {
+                    CLOCK_INTERVAL
+                } else {
+                    UNCONFIRMED_CLOCK_INTERVAL
+                };
+                tokio::select! {
+                    biased;
+                    _ = stopping.wait_for(|&stopping| stopping) => return,
+                    changed = server.wait_until(|latest| latest.membership_config != polled) => {
+                        if changed.is_err() {
+                            return;
+                        }
+                    }
+                    () = tokio::time::sleep(interval) => {}
                 }
             }
         });

@@ -5,6 +5,7 @@ use raft::{ClockVerdict, MetadataHandle};
 use raft_machine::queries;
 
 use crate::peers::cluster::{Cluster, LIMIT, create, system_time};
+use crate::peers::membership::{grown, until_seated};
 
 const YEAR_MS: i64 = 365 * 24 * 60 * 60 * 1000;
 /// A replicated time this near to the machine's is right; debug builds on a busy machine are slow.
@@ -32,6 +33,15 @@ async fn a_leader_whose_clock_jumps_stamps_the_time_of_the_majority() {
         cluster.shift_clock(wrong, 0);
     }
     cluster.assert_equal_states().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_that_have_just_joined_outvote_the_founders_clock() {
+    let (cluster, session, _) = grown(3).await;
+    until_seated(&cluster.handle(0), &[1, 2, 3], &[]).await;
+    cluster.shift_clock(0, YEAR_MS);
+    create(&session, "after-the-jump").await;
+    assert_near(&cluster.handle(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -42,7 +42,7 @@ fn seats(overview: &Overview) -> (Vec<u64>, Vec<u64>) {
 }
 
 /// Waits until these are the voters and learners, as `handle` is told.
-async fn until_seated(handle: &MetadataHandle, voters: &[u64], learners: &[u64]) -> Overview {
+pub(super) async fn until_seated(handle: &MetadataHandle, voters: &[u64], learners: &[u64]) -> Overview {
     let what = format!("a membership of voters {voters:?} and learners {learners:?}");
     wait::until(&what, LIMIT, || async {
         let overview = soon("an overview", handle.overview()).await;
@@ -68,7 +68,7 @@ async fn until_unknown(handle: &MetadataHandle, node: u64) {
 }
 
 /// One node that has grown to `size`.
-async fn grown(size: usize) -> (Cluster, Session, JoinToken) {
+pub(super) async fn grown(size: usize) -> (Cluster, Session, JoinToken) {
     let mut cluster = Cluster::prepare(size + 1, NodeOptions::default());
     Box::pin(cluster.start_alone(0, None)).await;
     let session = cluster.session(0).await;

@@ -195,3 +195,9 @@ fn slow_three_crashes_leave_a_small_quota_writable() {
         rotate_master_key:10016 flood:55137";
     History::parse(19_421_773_670_384_251, steps).simulate();
 }
+
+#[test]
+fn slow_a_clock_jump_right_after_joins_leaves_history_evictable() {
+    let steps = "put_and_read:56415 keep_snapshot:62218 skew_clock:23799 flood:17229";
+    History::parse(5_910_978_766_108_521, steps).simulate();
+}
