@@ -288,24 +288,13 @@ impl PeerNetwork {
         true
     }
 
-    /// Polls the other members' clocks, and does so at once when the membership changes. A node that was alone trusts
-    /// its own clock until it has heard another.
+    /// Polls the other members' clocks, and starts a new round at once when the membership changes. A node that was
+    /// alone trusts its own clock until it has heard another.
     pub(crate) fn compare_clocks(self: Arc<Self>, raft: RaftCore, mut stopping: watch::Receiver<bool>) {
         tokio::spawn(async move {
             let mut server = raft.server_metrics();
             loop {
                 let polled = Arc::clone(&server.borrow_watched().membership_config);
-                if let Some(is_only_voter) = self.is_only_voter(&raft) {
-                    let members = self.other_members(&raft);
-                    // An unreachable peer provides no clock sample.
-                    join_all(members.iter().map(|name| self.ask(name))).await;
-                    self.clocks.asked_all(is_only_voter);
-                }
-                let interval = if self.clocks.is_confirmed() {
-                    CLOCK_INTERVAL
-                } else {
-                    UNCONFIRMED_CLOCK_INTERVAL
-                };
                 tokio::select! {
                     biased;
                     _ = stopping.wait_for(|&stopping| stopping) => return,
@@ -314,10 +303,26 @@ impl PeerNetwork {
                             return;
                         }
                     }
-                    () = tokio::time::sleep(interval) => {}
+                    () = self.poll_clocks(&raft) => {}
                 }
             }
         });
+    }
+
+    /// Requests each member's time once, and waits until the next round is due.
+    async fn poll_clocks(&self, raft: &RaftCore) {
+        if let Some(is_only_voter) = self.is_only_voter(raft) {
+            let members = self.other_members(raft);
+            // An unreachable peer provides no clock sample.
+            join_all(members.iter().map(|name| self.ask(name))).await;
+            self.clocks.asked_all(is_only_voter);
+        }
+        let interval = if self.clocks.is_confirmed() {
+            CLOCK_INTERVAL
+        } else {
+            UNCONFIRMED_CLOCK_INTERVAL
+        };
+        tokio::time::sleep(interval).await;
     }
 
     /// `None` until the core has published a membership.
