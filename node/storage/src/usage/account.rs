@@ -99,7 +99,7 @@ impl Month {
     /// What to ask for beyond a waiting request of this `cost`.
     ///
     /// A crash forfeits the grant for the rest of the month. The headroom is therefore at most what the session has used,
-    /// so that a crash loop forfeits at most twice its traffic, and not [`HEADROOM`] times each first request.
+    /// so that a crash loop forfeits at most twice its traffic and its refunds, and not [`HEADROOM`] times each first request.
     fn wish(&self, cost: Counts) -> Counts {
         let used = self.client + self.housekeeping;
         self.recent + Counts::from_fn(|resource| cost[resource].saturating_mul(HEADROOM).min(used[resource]))
