@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::idle;
 use super::init_cluster::{InitCluster, Machine};
-use super::small_objects::{count_replicas, repair, write, write_batch};
+use super::small_objects::{MEMORY, count_replicas, disk_space, repair, write, write_batch};
 use crate::report::{Figure, Goal, Report};
 use crate::servers::{Holdfast, output};
 use crate::suite::{Plan, SuiteError};
@@ -62,9 +62,13 @@ pub(super) fn measure(plan: &Plan, report: &mut Report) -> Result<(), SuiteError
                 errors.push(error);
             }
         };
+        record(disk_space(plan, &cluster));
         record(log_backups(plan, &cluster));
         record(new_disk(plan, &cluster));
+        // The repair restarts a node, which resets its peak.
+        record(Ok(cluster.peak_memory("writing", MEMORY)));
         record(repair(plan, &mut cluster, write_rate));
+        record(Ok(cluster.peak_memory("writing and repairing", MEMORY)));
         record(idle::settled_cpu(&cluster));
         record(Ok(idle::memory(&cluster)));
         record(status_after_restart(plan, &mut cluster));

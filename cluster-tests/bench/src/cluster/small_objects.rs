@@ -25,7 +25,7 @@ const CLIENTS: usize = 32;
 /// Requests that are signed at a time.
 const BATCH: usize = 50_000;
 /// Peak memory of a node, in MiB.
-const MEMORY: Goal = Goal::Under(512.0);
+pub(super) const MEMORY: Goal = Goal::Under(512.0);
 /// How long a repair may make no progress.
 const STALL_LIMIT: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(500);
@@ -78,7 +78,7 @@ pub(super) fn write_batch(
     checked("write objects", requests.run()?)
 }
 
-fn disk_space(plan: &Plan, cluster: &InitCluster) -> Result<Figure, SuiteError> {
+pub(super) fn disk_space(plan: &Plan, cluster: &InitCluster) -> Result<Figure, SuiteError> {
     let replicas = count_replicas(plan, &cluster.machines[0], |_| true)?;
     let mut backups = 0;
     let mut bytes = 0;
@@ -94,7 +94,7 @@ fn disk_space(plan: &Plan, cluster: &InitCluster) -> Result<Figure, SuiteError> 
         value: bytes.saturating_sub(backups) as f64 / replicas as f64,
         unit: "bytes",
         goal: Goal::Under(2.0 * SIZE as f64),
-        detail: json!({ "allocated_bytes": bytes,"backup_bytes": backups,  "replicas": replicas }),
+        detail: json!({ "allocated_bytes": bytes, "backup_bytes": backups, "replicas": replicas }),
     })
 }
 
