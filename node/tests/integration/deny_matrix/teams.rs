@@ -49,8 +49,8 @@ async fn check(server: &Server, table: &Table, case: &Case) -> Result<(), String
     bucket.check_passed().await
 }
 
-#[tokio::test]
-async fn slow_a_groups_deny_holds() {
+/// Checks the cases of one entry point. They share the group's policy, so they run one at a time.
+async fn check_entry(entry: Entry) {
     let table = Table::load();
     let mut server = Server::start().await;
     server.run_admin("access groups create staff").await.unwrap();
@@ -59,7 +59,7 @@ async fn slow_a_groups_deny_holds() {
         .await
         .unwrap();
     let person = server.sign_on("creator").await.unwrap();
-    let mut cases = table.cases_through(&[Entry::Signed, Entry::SmallForm, Entry::Console, Entry::ShareLink]);
+    let mut cases = table.cases_through(&[entry]);
     let mut results = Vec::new();
     for case in &mut cases {
         if case.caller.user == case.owner.user {
@@ -69,4 +69,24 @@ async fn slow_a_groups_deny_holds() {
         results.push(Box::pin(check(&server, &table, case)).await);
     }
     assert_all_passed(&cases, results);
+}
+
+#[tokio::test]
+async fn slow_a_groups_deny_holds_with_header_signatures() {
+    Box::pin(check_entry(Entry::Signed)).await;
+}
+
+#[tokio::test]
+async fn slow_a_groups_deny_holds_for_forms() {
+    Box::pin(check_entry(Entry::SmallForm)).await;
+}
+
+#[tokio::test]
+async fn slow_a_groups_deny_holds_in_the_console() {
+    Box::pin(check_entry(Entry::Console)).await;
+}
+
+#[tokio::test]
+async fn slow_a_groups_deny_holds_for_share_links() {
+    Box::pin(check_entry(Entry::ShareLink)).await;
 }
